@@ -117,6 +117,8 @@ export interface Operations {
         present: boolean;
         /** Why it is offline. */
         reason: string | null;
+        /** Present if a drain has moved all shards off the disk. */
+        is_drained?: boolean;
         /** The operator took it offline with `disk offline`. */
         taken_offline?: boolean;
         /** Present for a data disk of an open pool that has gone out of use unplanned. */
@@ -633,6 +635,8 @@ export interface Operations {
         received_at: number | null;
         /** `incomplete` is running or can be resumed. */
         transfer: "incomplete" | "applying" | null;
+        /** Present for an unfinished restore, whose directory is no mirror afterwards. */
+        is_restore?: boolean;
         /** Why received changes cannot be applied. The mirror shows the old state meanwhile. */
         failure: string | null;
       }> | null;
@@ -664,6 +668,10 @@ export interface Operations {
         lacks?: ReadonlyArray<string>;
         /** The bucket is being searched for versions that lack a copy. */
         scanning: boolean;
+        /** The target has taken a change or a test since it was defined, or the daemon started. */
+        is_reached?: boolean;
+        /** Why the last test failed, unless a change was delivered since. */
+        test_failure?: string;
         /** Since when and why deliveries fail. Null unless the last delivery failed. */
         failure: {
           since: number;
@@ -1310,6 +1318,22 @@ export interface Operations {
         /** The name in the greeting. The default is the machine's full name or its address. */
         helo?: string;
       };
+    };
+    answer: {
+      id: number;
+      type: string;
+      /** The address, the path, or the part of the URL that is no secret. */
+      receiver: string;
+      format: string | null;
+      level: "info" | "warning" | "critical";
+    };
+  };
+  /** Change which events a receiver gets. */
+  'alert-set': {
+    request: {
+      id: number;
+      /** The lowest severity that is sent. */
+      level: "info" | "warning" | "critical";
     };
     answer: {
       id: number;
@@ -3621,6 +3645,8 @@ export interface Operations {
         received_at: number | null;
         /** `incomplete` is running or can be resumed. */
         transfer: "incomplete" | "applying" | null;
+        /** Present for an unfinished restore, whose directory is no mirror afterwards. */
+        is_restore?: boolean;
         /** Why received changes cannot be applied. The mirror shows the old state meanwhile. */
         failure: string | null;
       }>;
@@ -7234,6 +7260,10 @@ export interface Operations {
         lacks?: ReadonlyArray<string>;
         /** The bucket is being searched for versions that lack a copy. */
         scanning: boolean;
+        /** The target has taken a change or a test since it was defined, or the daemon started. */
+        is_reached?: boolean;
+        /** Why the last test failed, unless a change was delivered since. */
+        test_failure?: string;
         /** Since when and why deliveries fail. Null unless the last delivery failed. */
         failure: {
           since: number;
@@ -7299,6 +7329,10 @@ export interface Operations {
       lacks?: ReadonlyArray<string>;
       /** The bucket is being searched for versions that lack a copy. */
       scanning: boolean;
+      /** The target has taken a change or a test since it was defined, or the daemon started. */
+      is_reached?: boolean;
+      /** Why the last test failed, unless a change was delivered since. */
+      test_failure?: string;
       /** Since when and why deliveries fail. Null unless the last delivery failed. */
       failure: {
         since: number;
@@ -7354,6 +7388,10 @@ export interface Operations {
       lacks?: ReadonlyArray<string>;
       /** The bucket is being searched for versions that lack a copy. */
       scanning: boolean;
+      /** The target has taken a change or a test since it was defined, or the daemon started. */
+      is_reached?: boolean;
+      /** Why the last test failed, unless a change was delivered since. */
+      test_failure?: string;
       /** Since when and why deliveries fail. Null unless the last delivery failed. */
       failure: {
         since: number;

@@ -23,7 +23,9 @@ export interface ErrorDetail {
   hint?: string | undefined;
   /** Identifies a refusal that a program must tell from others with the same errno (subcodes.ts). */
   subcode?: string | undefined;
-  /** The message without the name of the disk, for a report that shows the name beside it. */
+  /** The field of the request that is at fault, such as `counts.daily`. */
+  field?: string | undefined;
+  /** The message without the name of the disk or the field, for a report that shows the name beside it. */
   brief?: string | undefined;
   cause?: unknown;
 }
@@ -35,6 +37,7 @@ export class OperatingError extends Error {
   readonly path: string | undefined;
   readonly hint: string | undefined;
   readonly subcode: string | undefined;
+  readonly field: string | undefined;
   readonly brief: string | undefined;
 
   constructor(code: ErrnoName, message: string, detail: ErrorDetail = {}) {
@@ -49,6 +52,7 @@ export class OperatingError extends Error {
     this.path = detail.path && abridged(detail.path, TEXT_CHARS_MAX);
     this.hint = detail.hint && abridged(detail.hint, TEXT_CHARS_MAX);
     this.subcode = detail.subcode;
+    this.field = detail.field;
     this.brief = detail.brief;
   }
 

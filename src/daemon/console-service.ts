@@ -9,12 +9,13 @@ import { type OperationCall, isChange, ACCESS } from '../admin/api/operation.js'
 import type { OperationTable } from '../admin/api/table.js';
 import { openSelection } from '../admin/backups/browsing.js';
 import { systemClock, systemRandom } from '../base/async/clock.js';
-import { isErrno, OperatingError } from '../base/errors.js';
+import { isErrno, OperatingError, refuse } from '../base/errors.js';
 import type { ConsoleSettings } from '../pool/config/console-settings.js';
 import { ownUid } from '../pool/config/folders.js';
 import { DEFAULT_REGION } from '../pool/config/s3-settings.js';
 import type { Actor } from '../frontend/console/api/route.js';
 import type { ConsoleBackend, ConsoleServer } from '../frontend/console/api/server.js';
+import type { NewTask, TaskReport } from '../frontend/console/api/tasks.js';
 import type { S3Report } from '../admin/monitoring/api/server-report.js';
 import type { StatusReport } from '../admin/monitoring/api/status-report.js';
 import type { AuditLog } from '../admin/monitoring/audit/audit-log.js';
@@ -28,6 +29,7 @@ import {
 import type { PartitionFront } from '../cluster/node/partition/front.js';
 import type { BackupService } from '../copies/backup/backup-service.js';
 import type { Pool } from '../pool/pool.js';
+import { ConsoleTasks } from './console-tasks.js';
 import { Readiness } from './readiness.js';
 
 export interface ConsoleServiceOptions extends ConsoleRunnerOptions {
@@ -69,6 +71,7 @@ export class ConsoleService extends ConsoleRunner<ConsoleServer> {
   readonly operator: OperatorAccount;
   readonly #options: ConsoleServiceOptions;
   readonly #readiness: Readiness;
+  readonly #tasks = new ConsoleTasks(systemClock);
 
   constructor(options: ConsoleServiceOptions) {
     const { cluster } = options.definition;
@@ -146,23 +149,39 @@ export class ConsoleService extends ConsoleRunner<ConsoleServer> {
     return client.forward(call.request);
   }
 
+  async #control(message: unknown, connection: AbortSignal, actor: Actor, chosen: number): Promise<unknown> {
+    const { front, table, control } = this.#options;
+    const call = { ...table.parse(message), connection, caller: callerOf(actor) };
+    if (!ACCESS[call.operation.access].console) {
+      throw new OperatingError('EACCES', `the console cannot send the request "${call.request.verb}"`, {
+        hint: 'Use the ostraka command.',
+      });
+    }
+    if (front === undefined) return control(call);
+    const partition = partitionFor(call, front.existing(chosen));
+    const client = await front.node.clientOf(partition, call);
+    return client.forward(call.request);
+  }
+
+  #startTask(task: NewTask, actor: Actor, partition: number): Promise<TaskReport> {
+    const { steps, name } = this.#options.table.parse(task.request).operation;
+    if (steps === undefined) refuse('EINVAL', `the request "${name}" has no steps`);
+    const send = (message: object, connection: AbortSignal): Promise<unknown> =>
+      this.#control(message, connection, actor, partition);
+    return this.#tasks.start(task, { partition, steps, send });
+  }
+
   #backend(api: ConsoleBackend['api']): ConsoleBackend {
-    const { pool, s3, audit, metrics, front, table, control } = this.#options;
+    const { pool, s3, audit, metrics, front, table } = this.#options;
     const region = (): string => s3.report?.region ?? DEFAULT_REGION;
     return {
       api,
       operator: this.operator,
-      control: async (message, connection, actor, chosen) => {
-        const call = { ...table.parse(message), connection, caller: callerOf(actor) };
-        if (!ACCESS[call.operation.access].console) {
-          throw new OperatingError('EACCES', `the console cannot send the request "${call.request.verb}"`, {
-            hint: 'Use the ostraka command.',
-          });
-        }
-        if (front === undefined) return control(call);
-        const partition = partitionFor(call, front.existing(chosen));
-        const client = await front.node.clientOf(partition, call);
-        return client.forward(call.request);
+      control: (...request) => this.#control(...request),
+      tasks: {
+        list: () => this.#tasks.list(),
+        start: (task, actor, partition) => this.#startTask(task, actor, partition),
+        end: (id) => this.#tasks.end(id),
       },
       delegate: front?.delegate.bind(front),
       share: ({ keyId, web }, wanted) => {

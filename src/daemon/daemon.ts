@@ -133,7 +133,7 @@ export class Daemon {
       clock: systemClock,
       log,
       sizeBytes: () => pool.settings.auditBytes,
-      keyExists: (id) => store.accounts.accessKey(id) !== undefined,
+      userOfKey: (id) => store.accounts.accessKey(id)?.user,
     });
     this.#audit = audit;
 

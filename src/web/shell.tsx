@@ -12,13 +12,14 @@ import {
   type BrowserSession,
   createControl,
 } from './api/client.js';
+import { TaskList } from './tasks/list.js';
 import { Button } from './ui/button.js';
 import { Confirmations } from './ui/dialog.js';
 import { Select } from './ui/field.js';
 import { errorText } from './ui/format.js';
 import { Icon, Logo, type IconName } from './ui/icons.js';
 import { Badge, Notice } from './ui/indicators.js';
-import { useLoad, useStore, type LoadedData } from './ui/load.js';
+import { ONCE, useLoad, useStore, type LoadedData } from './ui/load.js';
 import { Card, Page, type PageProps } from './ui/page.js';
 import { HEALTH, PoolStatus, WholeStatus } from './ui/pool-status.js';
 import { href, useRoute } from './ui/router.js';
@@ -130,7 +131,7 @@ function Banner({ error }: { readonly error: unknown }) {
 }
 
 function Content({ entry, ...props }: PageProps & { readonly entry: PageEntry }) {
-  const code = useLoad(entry.load, [entry]);
+  const code = useLoad(entry.load, [entry], ONCE);
   const [crash] = useErrorBoundary() as [unknown, unknown];
   const error = crash ?? code.error;
   // A browser remembers that a module failed to load, so only a reload can try again.
@@ -162,7 +163,7 @@ function Shell({ session, pages }: { readonly session: BrowserSession; readonly 
   const whole = useLoad(
     async () => (isCluster ? fetchCluster() : undefined),
     [isCluster],
-    isCluster ? CLUSTER_EVERY_MS : undefined,
+    isCluster ? CLUSTER_EVERY_MS : ONCE,
   );
   const visible = pages.filter(
     (page) => (operator || page.forUsers === true) && (page.forClusters !== true || session.cluster === true),
@@ -208,6 +209,7 @@ function Shell({ session, pages }: { readonly session: BrowserSession; readonly 
         </header>
         <main ref={main} tabIndex={-1}>
           {status.error !== undefined && <Banner error={status.error} />}
+          {operator && <TaskList />}
           <PartitionChoice whole={whole.data} entry={entry} />
           {entry === undefined ? (
             <Page title="Page not found">
@@ -236,6 +238,8 @@ function Shell({ session, pages }: { readonly session: BrowserSession; readonly 
 
 export function ConsoleShell({ pages }: { readonly pages: readonly PageEntry[] }) {
   return (
-    <Loaded load={useLoad(() => currentSession(), [])}>{(session) => <Shell session={session} pages={pages} />}</Loaded>
+    <Loaded load={useLoad(() => currentSession(), [], ONCE)}>
+      {(session) => <Shell session={session} pages={pages} />}
+    </Loaded>
   );
 }

@@ -40,7 +40,7 @@ t.test("a client's text stays text, and addresses match by network", async (t) =
     clock: systemClock,
     log: () => t.fail(),
     sizeBytes: () => AUDIT_BYTES_MIN,
-    keyExists: () => false,
+    userOfKey: () => undefined,
   });
   log.record(ended({ id: 'A1', key: 'a\x1b[2J\0[31m\nb status=200', status: 404, error: 'NoSuchKey' }));
   log.record(ended({ id: 'A2', address: '2001:db8::7' }));

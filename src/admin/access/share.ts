@@ -82,7 +82,8 @@ function chooseKey(
 function parseEndpoint(text: string): URL {
   const url = URL.canParse(text) ? new URL(text) : undefined;
   if (url !== undefined && /^https?:$/.test(url.protocol) && url.href === `${url.origin}/`) return url;
-  throw new OperatingError('EINVAL', 'the value of --endpoint is not valid', {
+  throw new OperatingError('EINVAL', 'the endpoint is not valid', {
+    field: 'endpoint',
     hint: 'Give a scheme, a host and at most a port, such as https://s3.example.com.',
   });
 }

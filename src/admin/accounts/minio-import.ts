@@ -263,7 +263,7 @@ class Importer {
   #store<T>(found: T | undefined, isSame: (found: T) => boolean, write: () => unknown): Outcome {
     if (found !== undefined && isSame(found)) return 'unchanged';
     if (found !== undefined && !this.options.replace) {
-      refuse('EEXIST', 'the pool has it with other contents, which --replace overwrites');
+      refuse('EEXIST', 'the pool has it with other contents; --replace overwrites them');
     }
     write();
     return found === undefined ? 'created' : 'replaced';

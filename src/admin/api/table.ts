@@ -1,7 +1,8 @@
 /** Finds the operation that a message names, and validates the message. */
 import * as v from 'valibot';
 import { assert } from '../../base/assert.js';
-import { refuse } from '../../base/errors.js';
+import { describeIssue } from '../../base/data/schemas.js';
+import { OperatingError, refuse } from '../../base/errors.js';
 import { abridged } from '../../base/printable.js';
 import { asFields } from '../monitoring/audit/filter.js';
 import type { AdminOperation, ParsedRequest } from './operation.js';
@@ -33,10 +34,8 @@ export class OperationTable<Op extends TableOperation = AdminOperation> {
     const schema = v.strictObject({ ...operation.request, ...listReachFields(operation) });
     const { success, output, issues } = v.safeParse(schema, fields);
     if (success) return { operation, request: { verb: operation.name, ...output } };
-    const [{ expected, input, message: reason }] = issues;
-    let cause = reason;
-    if (expected === 'never') cause = 'there is no such field';
-    else if (input === undefined) cause = 'the field is missing';
-    return refuse('EINVAL', abridged(`the request is not valid at "${v.getDotPath(issues[0]) ?? ''}": ${cause}`));
+    const field = abridged(v.getDotPath(issues[0]) ?? '');
+    const brief = abridged(describeIssue(issues[0]));
+    throw new OperatingError('EINVAL', abridged(`the request is not valid at "${field}": ${brief}`), { field, brief });
   }
 }

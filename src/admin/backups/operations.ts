@@ -196,7 +196,7 @@ const transferOperations = [
     name: 'receive-abort',
     summary: "Discard a directory's interrupted transfer",
     route: 'one',
-    access: 'token',
+    access: 'console',
     changes: true,
     request: { into: path },
     answer: v.object({ aborted: about('False if there was none.', flag) }),

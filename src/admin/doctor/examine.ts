@@ -8,7 +8,7 @@ import { plural } from '../../base/plural.js';
 import { shellWordForMessage } from '../../base/printable.js';
 import { parseCode } from '../../base/values/code.js';
 import type { BackupReport } from '../../copies/backup/common/backup-report.js';
-import { massChangeText } from '../../copies/backup/common/damage-text.js';
+import { massChangeText, awaitsRestore } from '../../copies/backup/common/damage-text.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 import type { JobRun } from '../../engine/durability/jobs/progress.js';
 import { announcementText, budgetWarning } from '../monitoring/api/budget-text.js';
@@ -367,6 +367,9 @@ function backupState({ status: { pool }, now, fleeting }: DoctorEvidence, backup
     );
   }
 
+  if (awaitsRestore(backup)) {
+    return open(`failed ${good?.at}`, `Backup "${name}" waits for a restore: ${failure?.message}`, run, 'backups');
+  }
   if (failure !== null) {
     return open(`failed ${good?.at}`, `Backup "${name}" has failed: ${failure.message}.`, run, 'backups');
   }
@@ -433,6 +436,11 @@ function alerts({ status, now, receivers, ...evidence }: DoctorEvidence): Verdic
 
   // A disk that has gone is only a warning.
   const wanting = receivers.filter(({ level }) => level !== 'critical');
+  const [critical] = receivers;
+  if (wanting.length === 0 && critical !== undefined) {
+    const message = 'The receivers get only critical events, so nobody hears of the first disk that fails.';
+    return open('none', message, `alert set ${owner} ${critical.id} --level warning`, 'alerts');
+  }
   if (wanting.length === 0) {
     const message = 'The pool warns nobody, so disks can fail one after the other without anyone noticing.';
     return open('none', message, `alert add ${owner} --mail ADDRESS --smtp SERVER`, 'alert-add');

@@ -12,7 +12,7 @@ export const lostOperations = [
     name: 'lost-list',
     summary: 'List the files with lost data, or with data that was given up',
     route: 'each',
-    access: 'token',
+    access: 'console',
     changes: false,
     request: {
       givenUp: v.optional(flag, false),
@@ -42,7 +42,7 @@ export const lostOperations = [
     name: 'lost-from-backup',
     summary: 'Put back all lost data that a backup has',
     route: 'each',
-    access: 'token',
+    access: 'console',
     changes: true,
     request: { name: about('A backup of this pool.', text), unverified: v.optional(flag, false) },
     ...transfer,

@@ -3,6 +3,7 @@ import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
 import { about, integer } from '../../base/data/schemas.js';
 import { must } from '../../base/assert.js';
+import { receiverChangeEdit } from '../monitoring/alerts/receiver-change.js';
 import {
   adding,
   guessWebhookFormat,
@@ -53,6 +54,17 @@ export const alertOperations = [
       const edit = adding({ type, target, format: form, level, smtp, addedAt: systemClock.now().seconds });
       return receiverReport(await storeOf(service).changeReceivers(edit));
     },
+  }),
+  alertOperation({
+    name: 'alert-set',
+    summary: 'Change which events a receiver gets',
+    access: 'console-or-named',
+    changes: true,
+    request: { id: integer(1), level: about('The lowest severity that is sent.', v.picklist(SEVERITIES)) },
+    answer: receiverReportSchema,
+    audit: { fields: ['id', 'level'] },
+    run: (service, { id, level }) =>
+      storeOf(service).changeReceivers(receiverChangeEdit(id, { level })).then(receiverReport),
   }),
   alertOperation({
     name: 'alert-remove',

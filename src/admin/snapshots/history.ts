@@ -277,7 +277,7 @@ export const historyOperations = [
     name: 'snapshot-exclude',
     summary: 'Exclude the contents of a directory from later snapshots, or include them again',
     route: 'each',
-    access: 'token',
+    access: 'console',
     changes: true,
     request: { ...pathFields, excluded: flag },
     answer: v.object({

@@ -234,7 +234,7 @@ export const purgeOperations = [
     name: 'snapshot-purge',
     summary: 'Remove a file or a tree from all snapshots, and list those that had it',
     route: 'each',
-    access: 'token',
+    access: 'console',
     changes: true,
     request: purgeFields,
     answer,

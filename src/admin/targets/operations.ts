@@ -180,6 +180,16 @@ async function edit({ store }: OperationContext, name: string, change: (rules: O
   return { bucket: name, ...rules };
 }
 
+/** @throws OperatingError EINVAL for a filter that was meant as a pattern, and would never match */
+function refuseWildcard({
+  prefix = '',
+  suffix = '',
+}: { readonly prefix?: string; readonly suffix?: string } = {}): void {
+  const pattern = prefix.endsWith('*') ? prefix : suffix.startsWith('*') && suffix;
+  if (pattern === false) return;
+  refuse('EINVAL', `"${pattern}" would be compared as it is, because a filter has no wildcards`, 'Leave out the *.');
+}
+
 const ruleChange = { access: 'console', changes: true, answer: rulesReport, route: ofBucket } as const;
 
 export const targetOperations = [
@@ -219,8 +229,10 @@ export const targetOperations = [
       remove: v.optional(text),
     },
     audit: { fields: ['bucket', 'rule', 'remove'] },
-    run: (context, { bucket, rule, remove }) =>
-      edit(context, bucket, (old) => ({ notification: edited(old.notification, rule, remove) })),
+    run(context, { bucket, rule, remove }) {
+      refuseWildcard(rule);
+      return edit(context, bucket, (old) => ({ notification: edited(old.notification, rule, remove) }));
+    },
   }),
   operation({
     name: 'replication-set',
@@ -232,7 +244,9 @@ export const targetOperations = [
       remove: v.optional(text),
     },
     audit: { fields: ['bucket', 'rule', 'remove'] },
-    run: (context, { bucket, rule, remove }) =>
-      edit(context, bucket, (old) => ({ replication: edited(old.replication, rule, remove) })),
+    run(context, { bucket, rule, remove }) {
+      refuseWildcard(rule);
+      return edit(context, bucket, (old) => ({ replication: edited(old.replication, rule, remove) }));
+    },
   }),
 ];

@@ -34,3 +34,11 @@ export function certificateValidity(chain: Uint8Array): Pick<X509Certificate, 'v
 /** Returns true if the code of a socket's error means a failure of TLS or of a certificate. */
 export const isTlsFailure = (code: string): boolean =>
   /CERT|SELF_SIGNED|UNABLE_TO_|^ERR_TLS|^ERR_SSL|^EPROTO$/.test(code);
+
+/** Returns the message of a connection's error, with the reason in place of OpenSSL's record of the error. */
+export function withoutOpenSslRecord(message: string): string {
+  const [record, reason] = /(?:write EPROTO )?\w+:error:\w+:SSL routines:\w*:([^:]+):[^]*/.exec(message) ?? [];
+  if (record === undefined || reason === undefined) return message;
+  const isPlain = /^(wrong version number|packet length too long)$/.test(reason);
+  return message.replace(record, isPlain ? 'the server does not use TLS on this port' : `TLS has failed: ${reason}`);
+}

@@ -26,6 +26,32 @@ export function about<Schema extends v.GenericSchema>(description: string, schem
   return v.pipe(schema, v.description(description)) as unknown as Schema;
 }
 
+const TYPE_NAMES: Readonly<Partial<Record<string, string>>> = {
+  string: 'a text',
+  number: 'a number',
+  boolean: 'true or false',
+  array: 'a list',
+  object: 'an object',
+  strict_object: 'an object',
+};
+
+/** Says what is wrong with a value, without the terms of the validator. */
+export function describeIssue({ type, expected, input, message, requirement }: v.BaseIssue<unknown>): string {
+  if (expected === 'never') return 'there is no such field';
+  if (input === undefined) return 'the field is missing';
+  // The schema has given a message of its own.
+  if (!/^Invalid \w+: /.test(message)) return message;
+  const limit = typeof requirement === 'number' ? requirement : undefined;
+  if (type === 'min_value') return `it must be at least ${limit}`;
+  if (type === 'max_value') return `it must be at most ${limit}`;
+  if (type === 'min_length') return `its length must be at least ${limit}`;
+  if (type === 'max_length') return `its length must be at most ${limit}`;
+  if (type === 'non_empty') return 'it must not be empty';
+  if (type === 'integer') return 'it must be a whole number';
+  if (type === 'picklist') return `it must be one of ${expected?.replace(/^\(|\)$/g, '').replaceAll(' | ', ', ')}`;
+  return type in TYPE_NAMES ? `it must be ${TYPE_NAMES[type]}` : 'it does not have the required form';
+}
+
 /** `T`, read-only at every depth. */
 export type Frozen<T> = T extends string | Uint8Array
   ? T

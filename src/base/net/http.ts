@@ -6,7 +6,7 @@ import { Buffer } from 'node:buffer';
 import { request, type Agent, type ClientRequest, type IncomingMessage, type RequestOptions } from 'node:http';
 import { unescape } from 'node:querystring';
 import { limitWait, systemClock, type Clock } from '../async/clock.js';
-import { isTlsFailure } from '../crypto/authorities.js';
+import { isTlsFailure, withoutOpenSslRecord } from '../crypto/authorities.js';
 import { asOperatingError, OperatingError, refuse } from '../errors.js';
 import { SUBCODES } from '../subcodes.js';
 import { createAgents, ProxyFailure, type AgentOptions } from './agents.js';
@@ -43,7 +43,7 @@ export function httpFailure(thrown: unknown): OperatingError {
     return new OperatingError('ECONNRESET', 'it closed the connection without an answer');
   }
   if (isTlsFailure(code)) {
-    const [firstLine = ''] = error.message.split('\n', 1);
+    const [firstLine = ''] = withoutOpenSslRecord(error.message).split('\n', 1);
     const isOutsideValidity = code === 'CERT_NOT_YET_VALID' || code === 'CERT_HAS_EXPIRED';
     const subcode = isOutsideValidity ? SUBCODES.outsideValidity : undefined;
     return new OperatingError('EPROTO', `${firstLine.slice(0, 200)} (${code})`, { subcode });

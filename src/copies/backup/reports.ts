@@ -83,6 +83,7 @@ export function mirrorReport({ path, holds, receipt, failure }: Mirror): MirrorR
     state_at: holds?.state.createdSeconds ?? null,
     received_at: holds?.receivedSeconds ?? null,
     transfer: receipt === undefined ? null : phase,
+    ...(receipt?.promotes === true && { is_restore: true }),
     failure: failure ?? null,
   };
 }

@@ -7,6 +7,7 @@ import { setMaxListeners } from 'node:events';
 import { jetstream } from '@nats-io/jetstream';
 import { connect, credsAuthenticator, type NatsConnection, type NodeConnectionOptions } from '@nats-io/transport-node';
 import type { Clock } from '../../base/async/clock.js';
+import { withoutOpenSslRecord } from '../../base/crypto/authorities.js';
 import { OperatingError } from '../../base/errors.js';
 import { serverIdentityOptions, createTrustContext } from '../../base/net/trust.js';
 import { buildEventMessage, eventSequencer } from '../../frontend/s3/events/message.js';
@@ -41,7 +42,7 @@ function meansNoStream(reason: string): boolean {
 /** Whatever the library throws may stem from the server's answer or the operator's credentials. */
 function natsFailure(thrown: unknown): never {
   if (thrown instanceof OperatingError) throw thrown;
-  const reason = thrown instanceof Error ? thrown.message || thrown.name : 'unknown';
+  const reason = thrown instanceof Error ? withoutOpenSslRecord(thrown.message) || thrown.name : 'unknown';
   throw new OperatingError(
     'EIO',
     meansNoStream(reason) ? 'no NATS stream takes the subject' : `NATS failed: ${reason.slice(0, 200)}`,

@@ -21,6 +21,11 @@ export const targetReportSchema = v.object({
   last_refusal: about('The reason for the latest of those.', v.nullable(text)),
   lacks: about('What the target has not taken: `locks`, `tags` or `deletions`.', v.optional(texts)),
   scanning: about('The bucket is being searched for versions that lack a copy.', flag),
+  is_reached: about(
+    'The target has taken a change or a test since it was defined, or the daemon started.',
+    v.optional(flag),
+  ),
+  test_failure: about('Why the last test failed, unless a change was delivered since.', v.optional(text)),
   failure: about(
     'Since when and why deliveries fail. Null unless the last delivery failed.',
     v.nullable(v.object({ since: count, message: text })),
@@ -45,6 +50,8 @@ export function mergeTargetReports(reports: readonly TargetReport[]): TargetRepo
       last_refusal: other?.last_refusal ?? each.last_refusal,
       lacks: [...new Set([...(other?.lacks ?? []), ...(each.lacks ?? [])])].sort(),
       scanning: each.scanning || other?.scanning === true,
+      is_reached: each.is_reached === true || other?.is_reached === true,
+      test_failure: other?.test_failure ?? each.test_failure,
       failure: other?.failure ?? each.failure,
     });
   }

@@ -6,7 +6,7 @@ import type { Clock, Random } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { readAuthorities } from '../../base/crypto/authorities.js';
 import { randomIdText } from '../../base/data/ids.js';
-import { refuse } from '../../base/errors.js';
+import { asOperatingError, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { isSameStore, parseStoreAddress } from '../../data/disk/s3/address.js';
 import { toMs } from '../../engine/namespace/api/locks.js';
@@ -37,6 +37,8 @@ export class TargetService {
   readonly #queues: TargetQueues;
   readonly #deliveries = new Map<string, TargetDelivery>();
   readonly #delivered = new Map<string, number>();
+  /** The outcome of the last test or delivery: true, or the cause of a test's failure. */
+  readonly #contacts = new Map<string, true | string>();
   /** Starting, stopping and changing a target take turns. The control connections bound the waiters. */
   readonly #mutex = new Mutex();
   #isRunning = false;
@@ -111,6 +113,7 @@ export class TargetService {
       };
     };
     await this.#whilePaused(name, () => this.#queues.define(name, define));
+    this.#contacts.delete(name);
   }
 
   /** Returns a target's row, and a function that opens its secrets. That one throws ENOKEY if they are lost. */
@@ -137,6 +140,7 @@ export class TargetService {
       }
       await this.#queues.trim(name, Infinity, (change) => change.remove(name));
       this.#delivered.delete(name);
+      this.#contacts.delete(name);
     });
   }
 
@@ -180,9 +184,14 @@ export class TargetService {
     const Time = new Date(toMs(this.#options.clock.now())).toISOString();
     connection.addEventListener('abort', close);
     try {
-      return await sender.test(
+      const warnings = await sender.test(
         sends ? JSON.stringify({ Service: 'Ostraka', Event: 's3:TestEvent', Time, Records: [] }) : undefined,
       );
+      if (sends) this.#contacts.set(name, true);
+      return warnings;
+    } catch (thrown) {
+      if (!connection.aborted) this.#contacts.set(name, asOperatingError(thrown).message);
+      throw thrown;
     } finally {
       connection.removeEventListener('abort', close);
       close();
@@ -201,6 +210,7 @@ export class TargetService {
       const held =
         refusal && oldest?.event ? { since: Math.floor(oldest.event.timeMs / 1000), message: refusal.message } : null;
       const lagMs = toMs(clock.now()) - (oldest?.event?.timeMs ?? Infinity);
+      const contact = this.#contacts.get(name);
       reports.push({
         name,
         arn: targetArn(name),
@@ -217,6 +227,8 @@ export class TargetService {
         last_refusal: (failed > 0 && target.lastRefusal) || null,
         lacks: [...(target.lacks ?? [])],
         scanning: target.scan !== undefined,
+        is_reached: contact === true,
+        ...(typeof contact === 'string' && { test_failure: contact }),
         failure: this.#deliveries.get(name)?.failure ?? held,
       });
     }
@@ -267,7 +279,10 @@ export class TargetService {
       tasks: pool.namespace.tasks.group({ clock, log }),
       connect: () => this.#connect(target),
       scan: () => scanStep(pool.namespace.objects, queues, name),
-      onDelivered: (events) => this.#delivered.set(name, (this.#delivered.get(name) ?? 0) + events),
+      onDelivered: (events) => {
+        this.#delivered.set(name, (this.#delivered.get(name) ?? 0) + events);
+        this.#contacts.set(name, true);
+      },
     });
     this.#deliveries.set(name, delivery);
   }

@@ -275,7 +275,7 @@ export class WatchedDiskSet implements DiskSet, DiskWatchOwner {
     if (member.state === 'failed' && !member.voter) {
       throw new OperatingError(
         'ENODEV',
-        `disk ${member.number} was marked as failed by "ostraka disk replace" or "disk remove --force"`,
+        `disk ${member.number} was marked as failed by a replacement or a forced removal`,
         {
           disk: directory,
         },

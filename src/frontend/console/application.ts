@@ -241,6 +241,7 @@ export class ConsoleApplication implements HttpApplication {
         operation: 'ConsoleSignIn',
         identity: session && this.sessions.identityOf(session),
         failed: session === undefined,
+        claimedKeyId: isLink ? undefined : credentials.access_key.trim(),
       });
     }
     if (session === undefined) {

@@ -67,12 +67,13 @@ export function failureResponse(thrown: unknown): S3Response {
   if (thrown instanceof S3Error) {
     return errorResponse(thrown.status, { code: thrown.s3Code, message: thrown.message }, thrown.headers);
   }
-  const { code, message, hint, path, subcode } = asOperatingError(thrown);
+  const { code, message, hint, path, subcode, field, brief } = asOperatingError(thrown);
   const named = path === undefined || message.includes(path) ? message : `${message}: ${path}`;
   return errorResponse(thrown instanceof MirrorError ? 403 : (STATUS_OF[code] ?? 400), {
     code,
     message: named,
     hint,
     subcode,
+    ...(field !== undefined && { field, brief }),
   });
 }

@@ -8,7 +8,7 @@ import { browserNowMs } from '../ui/clock.js';
 import { Dialog } from '../ui/dialog.js';
 import { Select, TextField } from '../ui/field.js';
 import { Badge, Notice } from '../ui/indicators.js';
-import { useLoad } from '../ui/load.js';
+import { ONCE, useLoad } from '../ui/load.js';
 import { Card } from '../ui/page.js';
 import { useIsCluster } from '../ui/pool-status.js';
 import { Empty, Loaded } from '../ui/states.js';
@@ -62,12 +62,12 @@ function toneOfResult(result: Line['result']) {
   return result === 'denied' ? 'danger' : 'warning';
 }
 
-function resultOf({ result, unauthenticated }: Line) {
+function resultOf({ result, unauthenticated, claimed_user: claimed }: Line) {
   const tone = toneOfResult(result);
   return (
     <span class="row">
       <Badge tone={tone}>{textOf(result)}</Badge>
-      {unauthenticated === true && <Badge tone="warning">not authenticated</Badge>}
+      {(unauthenticated === true || claimed !== undefined) && <Badge tone="warning">not authenticated</Badge>}
     </span>
   );
 }
@@ -75,7 +75,10 @@ function resultOf({ result, unauthenticated }: Line) {
 const COLUMNS: readonly Column<Line>[] = [
   { header: 'Operation', cell: ({ operation, method }) => <span class="nowrap">{textOf(operation ?? method)}</span> },
   { header: 'Time', cell: (line) => <span class="nowrap">{timeOf(line)}</span> },
-  { header: 'User', cell: (line) => textOf(line.sudo_user ?? line.user) || <span class="muted">None</span> },
+  {
+    header: 'User',
+    cell: (line) => textOf(line.sudo_user ?? line.user ?? line.claimed_user) || <span class="muted">None</span>,
+  },
   { header: 'Subject', cell: (line) => <span class="break">{subjectOf(line)}</span> },
   { header: 'Address', wideOnly: true, cell: ({ address }) => textOf(address) },
   { header: 'Result', cell: resultOf },
@@ -150,7 +153,7 @@ export function Audit({ user }: { readonly user: string | null }) {
   const [shown, setShown] = useState<Line | undefined>(undefined);
   const { filter, cursors } = view;
   const first = useIsCluster() ? ofCluster : ofPool;
-  const page = useLoad((signal) => search(cursors.at(-1) ?? (() => first(filter)), signal), [view]);
+  const page = useLoad((signal) => search(cursors.at(-1) ?? (() => first(filter)), signal), [view], ONCE);
   const button = (line: Line) => (
     <Button variant="ghost" small icon="eye" label="Show the entry" onClick={() => setShown(line)} />
   );

@@ -26,12 +26,12 @@ function CreateDialog({ onClose }: { readonly onClose: () => void }) {
   const [policies, setPolicies] = useState<string[]>([]);
   const [users, setUsers] = useState<string[]>([]);
   const create = async () => {
-    await control({ verb: 'group-create', name, policies, users });
-    navigate(accountLink('group', name));
+    await control({ verb: 'group-create', name: name.trim(), policies, users });
+    navigate(accountLink('group', name.trim()));
   };
   return (
     <FormDialog title="Create a group" submitLabel="Create" onSubmit={create} onClose={onClose}>
-      <TextField label="Name" required value={name} onChange={setName} />
+      <TextField label="Name" name="name" required value={name} onChange={setName} />
       <Chooser kind="policy" label="Policies" value={policies} onChange={setPolicies} />
       <Chooser kind="user" label="Members" value={users} onChange={setUsers} />
     </FormDialog>
@@ -82,7 +82,6 @@ export function GroupPage({ name }: { readonly name: string }) {
                 empty="The group has no members."
                 add={(users) => ({ verb: 'group-add', name, users })}
                 remove={(user) => ({ verb: 'group-remove', name, users: [user] })}
-                onChange={group.reload}
               />
               <Relation
                 title="Policies"
@@ -91,7 +90,6 @@ export function GroupPage({ name }: { readonly name: string }) {
                 empty="No policy is attached to the group."
                 add={(policies) => ({ verb: 'policy-attach', policies, groups: [name] })}
                 remove={(policy) => ({ verb: 'policy-detach', policies: [policy], groups: [name] })}
-                onChange={group.reload}
               />
             </div>
           </>

@@ -8,7 +8,7 @@ import { ApiError, control } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { Dialog } from '../ui/dialog.js';
 import { Checkbox, TextField } from '../ui/field.js';
-import { errorText } from '../ui/format.js';
+import { errorText, sentence } from '../ui/format.js';
 import { Notice } from '../ui/indicators.js';
 import { Facts } from '../ui/page.js';
 
@@ -38,7 +38,7 @@ function Notes({
       </summary>
       <ul class="small break">
         {notes.map((note) => (
-          <li key={note}>{note}</li>
+          <li key={note}>{sentence(note)}</li>
         ))}
       </ul>
     </details>

@@ -1,25 +1,23 @@
-/**
- * Access keys: their table, and the dialogs that create and rotate one. A secret stays only in the dialog that shows
- * it.
- */
+/** Access keys: their table, and the dialogs that create and rotate one. */
 import { useState } from 'preact/hooks';
 import { DAY_SECONDS } from '../../base/limits.js';
 import { control } from '../api/client.js';
 import { Listing } from '../buckets/listing.js';
 import { Button } from '../ui/button.js';
 import { browserNowMs } from '../ui/clock.js';
-import { Copyable } from '../ui/copy.js';
-import { confirm, Dialog, FormDialog } from '../ui/dialog.js';
+import { confirm, FormDialog } from '../ui/dialog.js';
 import { Checkbox, Select, TextField } from '../ui/field.js';
-import { formatLocalTime } from '../ui/format.js';
-import { Badge, Notice } from '../ui/indicators.js';
+import { formatLocalTime, plural } from '../ui/format.js';
+import { Badge } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
 import { Menu } from '../ui/menu.js';
 import { Card } from '../ui/page.js';
 import { Empty, Loaded } from '../ui/states.js';
 import type { Column } from '../ui/table.js';
 import { runWithToast } from '../ui/toast.js';
+import { BucketKeyButton } from './bucket-key.js';
 import { Links, fetchAccountNames } from './parts.js';
+import { SecretDialog } from './secret-dialog.js';
 import type { KeyReport, NewKeyReport } from '../../admin/accounts/reports.js';
 import { allPages } from '../../admin/paging.js';
 
@@ -34,6 +32,8 @@ const LIFETIMES = [
   { value: '', label: 'Never' },
   ...[7, 30, 90, 365].map((days) => ({ value: String(days), label: `In ${days} days` })),
 ];
+/** The audit log records each listing of all keys. */
+const ALL_KEYS_EVERY_MS = 60_000;
 const GRACE_PERIODS = [
   { value: '0', label: 'At once' },
   { value: '3600', label: 'In an hour' },
@@ -67,11 +67,21 @@ interface KeyDialogProps {
   readonly onClose: () => void;
 }
 
+/** Returns the days for which a key was made, or an empty text if it never expires. */
+function lifetimeOf({ created_at: created, expires_at: expires }: KeyReport): string {
+  return expires === null ? '' : String(Math.max(1, Math.round((expires - created) / DAY_SECONDS)));
+}
+
 function KeyDialog({ old, user: given, onCreated, onClose }: KeyDialogProps) {
   const asksForUser = given === undefined && old === undefined;
   const users = useLoad(async () => (asksForUser ? fetchAccountNames('user') : []), []);
   const [user, setUser] = useState(given ?? '');
-  const [days, setDays] = useState('');
+  const usual = old === undefined ? '' : lifetimeOf(old);
+  const isListed = LIFETIMES.some(({ value }) => value === usual);
+  const lifetimes = isListed
+    ? LIFETIMES
+    : [...LIFETIMES, { value: usual, label: `In ${plural(Number(usual), 'day')}` }];
+  const [days, setDays] = useState(usual);
   const [grace, setGrace] = useState(String(DAY_SECONDS));
   const [own, setOwn] = useState<{ accessKey: string; secretKey: string } | undefined>(undefined);
   const create = async () => {
@@ -100,7 +110,7 @@ function KeyDialog({ old, user: given, onCreated, onClose }: KeyDialogProps) {
           <Select label="The old key stops working" options={GRACE_PERIODS} value={grace} onChange={setGrace} />
         </>
       )}
-      <Select label="The new key expires" options={LIFETIMES} value={days} onChange={setDays} />
+      <Select label="The new key expires" options={lifetimes} value={days} onChange={setDays} />
       {old === undefined && (
         <Checkbox
           label="Enter a key from another server"
@@ -129,42 +139,22 @@ function KeyDialog({ old, user: given, onCreated, onClose }: KeyDialogProps) {
   );
 }
 
-function SecretDialog({ created, onClose }: { readonly created: NewKeyReport; readonly onClose: () => void }) {
-  const done = (
-    <Button variant="primary" onClick={onClose}>
-      I have saved the secret
-    </Button>
-  );
-  return (
-    <Dialog title={`The new key of ${created.user}`} onClose={onClose} footer={done}>
-      <Notice tone="warning">Save the secret key now. It cannot be shown again.</Notice>
-      <div class="field">
-        <strong class="small">Access key</strong>
-        <Copyable text={created.access_key} label="Copy the access key" />
-      </div>
-      <div class="field">
-        <strong class="small">Secret key</strong>
-        <Copyable text={created.secret_key} label="Copy the secret key" />
-      </div>
-    </Dialog>
-  );
-}
-
-/** Shows the keys of `user`, or else all keys. It loads them again when `version` changes. */
-export function KeyList({ user, version }: { readonly user?: string; readonly version?: unknown }) {
-  const keys = useLoad(async () => {
+/** Shows the keys of `user`, or else all keys. */
+export function KeyList({ user }: { readonly user?: string }) {
+  const listKeys = async () => {
     if (user === undefined) return allPages({ request: control }, 'key-list');
     return (await control({ verb: 'user-show', name: user })).keys;
-  }, [user, version]);
+  };
+  const keys = useLoad(listKeys, [user], user === undefined ? ALL_KEYS_EVERY_MS : undefined);
   const [dialog, setDialog] = useState<{ old?: KeyReport } | undefined>(undefined);
   const [created, setCreated] = useState<NewKeyReport | undefined>(undefined);
-  const change = async ({ access_key: id }: KeyReport, verb: 'Enable' | 'Disable' | 'Delete') => {
+  const change = ({ access_key: id }: KeyReport, verb: 'Enable' | 'Disable' | 'Delete') => {
     const message = `Programs and shared links that use it stop working${verb === 'Delete' ? '. This cannot be undone' : ' until it is enabled'}.`;
-    if (verb !== 'Enable' && !(await confirm({ title: `${verb} the key ${id}?`, message, confirmLabel: verb }))) return;
-    const send = () =>
+    const run = () =>
       control(verb === 'Delete' ? { verb: 'key-delete', id } : { verb: 'key-set', id, disabled: verb === 'Disable' });
-    await runWithToast(send, `The key is ${verb.toLowerCase()}d.`);
-    keys.reload();
+    const done = `The key is ${verb.toLowerCase()}d.`;
+    if (verb === 'Enable') void runWithToast(run, done);
+    else confirm({ title: `${verb} the key ${id}?`, message, confirmLabel: verb, run, done });
   };
   const menu = (key: KeyReport) => (
     <Menu
@@ -172,16 +162,19 @@ export function KeyList({ user, version }: { readonly user?: string; readonly ve
       items={[
         { label: 'Rotate', icon: 'swap', onSelect: () => setDialog({ old: key }) },
         key.state === 'disabled'
-          ? { label: 'Enable', icon: 'play', onSelect: () => void change(key, 'Enable') }
-          : { label: 'Disable', icon: 'pause', onSelect: () => void change(key, 'Disable') },
-        { label: 'Delete', icon: 'trash', danger: true, onSelect: () => void change(key, 'Delete') },
+          ? { label: 'Enable', icon: 'play', onSelect: () => change(key, 'Enable') }
+          : { label: 'Disable', icon: 'pause', onSelect: () => change(key, 'Disable') },
+        { label: 'Delete', icon: 'trash', danger: true, onSelect: () => change(key, 'Delete') },
       ]}
     />
   );
   const button = (
-    <Button variant={user === undefined ? 'primary' : 'secondary'} icon="plus" onClick={() => setDialog({})}>
-      Create a key
-    </Button>
+    <>
+      {user === undefined && <BucketKeyButton />}
+      <Button variant={user === undefined ? 'primary' : 'secondary'} icon="plus" onClick={() => setDialog({})}>
+        Create a key
+      </Button>
+    </>
   );
   const empty = (
     <Empty icon="key" title="No keys">
@@ -189,10 +182,6 @@ export function KeyList({ user, version }: { readonly user?: string; readonly ve
     </Empty>
   );
   const columns = COLUMNS.filter(({ header }) => user === undefined || header !== 'User');
-  const show = (key: NewKeyReport) => {
-    setCreated(key);
-    keys.reload();
-  };
   return (
     <Card title="Access keys" flush actions={button}>
       <Loaded load={keys}>
@@ -208,7 +197,7 @@ export function KeyList({ user, version }: { readonly user?: string; readonly ve
         )}
       </Loaded>
       {dialog !== undefined && (
-        <KeyDialog old={dialog.old} user={user} onCreated={show} onClose={() => setDialog(undefined)} />
+        <KeyDialog old={dialog.old} user={user} onCreated={setCreated} onClose={() => setDialog(undefined)} />
       )}
       {created !== undefined && dialog === undefined && (
         <SecretDialog created={created} onClose={() => setCreated(undefined)} />

@@ -10,7 +10,6 @@ import { useLoad } from '../ui/load.js';
 import { Card } from '../ui/page.js';
 import { href, navigate } from '../ui/router.js';
 import { Loaded } from '../ui/states.js';
-import { runWithToast } from '../ui/toast.js';
 import type { MissingReport } from '../../admin/accounts/reports.js';
 import type { ControlRequest } from '../../admin/operations.js';
 import { allPages } from '../../admin/paging.js';
@@ -112,24 +111,20 @@ interface RelationProps {
   readonly empty: string;
   readonly add: (names: string[]) => ControlRequest;
   readonly remove: (name: string) => ControlRequest;
-  readonly onChange: () => void;
 }
 
 /** The users, groups or policies that belong to something, with buttons that add and remove them. */
-export function Relation({ title, kind, names, empty, add, remove, onChange }: RelationProps) {
+export function Relation({ title, kind, names, empty, add, remove }: RelationProps) {
   const [chosen, setChosen] = useState<string[] | undefined>(undefined);
   const [addVerb, removeVerb] = kind === 'policy' ? ['Attach', 'Detach'] : ['Add', 'Remove'];
-  const removeOne = async (name: string) => {
-    const message = 'The permissions of the users concerned change at once.';
-    if (!(await confirm({ title: `${removeVerb} the ${kind} ${name}?`, message, confirmLabel: removeVerb }))) return;
-    await runWithToast(() => control(remove(name)));
-    onChange();
-  };
+  const removeOne = (name: string) =>
+    confirm({
+      title: `${removeVerb} the ${kind} ${name}?`,
+      message: 'The permissions of the users concerned change at once.',
+      confirmLabel: removeVerb,
+      run: () => control(remove(name)),
+    });
   const addChosen = () => control(add(chosen ?? []));
-  const close = () => {
-    setChosen(undefined);
-    onChange();
-  };
   const button = (
     <Button small icon="plus" label={`${addVerb} ${PLURALS[kind]}`} onClick={() => setChosen([])}>
       {addVerb}
@@ -151,7 +146,7 @@ export function Relation({ title, kind, names, empty, add, remove, onChange }: R
                 small
                 icon="close"
                 label={`${removeVerb} ${name}`}
-                onClick={() => void removeOne(name)}
+                onClick={() => removeOne(name)}
               />
             </li>
           ))}
@@ -163,7 +158,7 @@ export function Relation({ title, kind, names, empty, add, remove, onChange }: R
           submitLabel={addVerb}
           disabled={chosen.length === 0}
           onSubmit={addChosen}
-          onClose={close}
+          onClose={() => setChosen(undefined)}
         >
           <Chooser kind={kind} label={title} except={names} value={chosen} onChange={setChosen} />
         </FormDialog>
@@ -181,18 +176,17 @@ export function DeleteButton({
   readonly name: string;
   readonly children: ComponentChildren;
 }) {
-  const remove = async () => {
-    if (
-      !(await confirm({ title: `Delete the ${kind} ${name}?`, message: children, confirmLabel: 'Delete', typed: name }))
-    ) {
-      return;
-    }
-    if (await runWithToast(() => control({ verb: `${kind}-delete`, name }), `The ${kind} ${name} is deleted.`)) {
-      navigate(accountLink(kind), { replace: true });
-    }
-  };
+  const remove = () =>
+    confirm({
+      title: `Delete the ${kind} ${name}?`,
+      message: children,
+      confirmLabel: 'Delete',
+      typed: name,
+      run: () => control({ verb: `${kind}-delete`, name }).then(() => navigate(accountLink(kind), { replace: true })),
+      done: `The ${kind} ${name} is deleted.`,
+    });
   return (
-    <Button icon="trash" onClick={() => void remove()}>
+    <Button icon="trash" onClick={remove}>
       Delete the {kind}
     </Button>
   );

@@ -2,27 +2,23 @@
 import { useState } from 'preact/hooks';
 import { control } from '../api/client.js';
 import { Listing } from '../buckets/listing.js';
-import { indented, formatPolicy } from '../buckets/policy.js';
+import { indented } from '../buckets/policy.js';
 import { Button } from '../ui/button.js';
 import { FormDialog } from '../ui/dialog.js';
 import { Checkbox, TextArea, TextField } from '../ui/field.js';
 import { formatCount } from '../ui/format.js';
 import { Badge, Notice } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
+import { useOverwriteCheck } from '../ui/overwriting.js';
 import { Card, Page } from '../ui/page.js';
 import { navigate } from '../ui/router.js';
 import { Loaded } from '../ui/states.js';
 import type { Column } from '../ui/table.js';
 import { toast } from '../ui/toast.js';
+import { BucketSelect, policyForBucket } from './bucket-key.js';
 import { builtInSummary, DeleteButton, Links, accountLink, Relation } from './parts.js';
 import type { PolicyReport, PolicyDetails } from '../../admin/accounts/reports.js';
 import { allPages } from '../../admin/paging.js';
-
-const EXAMPLE = formatPolicy({
-  Effect: 'Allow',
-  Action: ['s3:ListBucket', 's3:GetObject'],
-  Resource: ['arn:aws:s3:::my-bucket', 'arn:aws:s3:::my-bucket/*'],
-});
 
 const COLUMNS: readonly Column<PolicyReport>[] = [
   { header: 'Policy', cell: ({ policy }) => <Links kind="policy" names={[policy]} /> },
@@ -33,10 +29,14 @@ const COLUMNS: readonly Column<PolicyReport>[] = [
 
 /** Without `edited`, it creates a policy. */
 function PolicyDialog({ edited, onClose }: { readonly edited?: PolicyDetails; readonly onClose: () => void }) {
-  const [name, setName] = useState(edited?.policy ?? '');
-  const [document, setDocument] = useState(indented(edited?.document ?? EXAMPLE));
+  const [typed, setTyped] = useState(edited?.policy ?? '');
+  const name = typed.trim();
+  const [example, setExample] = useState('');
+  const checkUnchanged = useOverwriteCheck(edited?.document);
+  const [document, setDocument] = useState(indented(edited?.document ?? ''));
   const [minio, setMinio] = useState(false);
   const save = async () => {
+    if (edited !== undefined) checkUnchanged((await control({ verb: 'policy-show', name })).document);
     const { warnings = [] } = await control({
       verb: 'policy-create',
       name,
@@ -55,7 +55,18 @@ function PolicyDialog({ edited, onClose }: { readonly edited?: PolicyDetails; re
       onSubmit={save}
       onClose={onClose}
     >
-      {edited === undefined && <TextField label="Name" required value={name} onChange={setName} />}
+      {edited === undefined && <TextField label="Name" name="name" required value={typed} onChange={setTyped} />}
+      {edited === undefined && (
+        <div class="row">
+          <BucketSelect value={example} onChange={setExample} />
+          <Button small disabled={example === ''} onClick={() => setDocument(policyForBucket(example, 'read-only'))}>
+            Start with reading it
+          </Button>
+          <Button small disabled={example === ''} onClick={() => setDocument(policyForBucket(example, 'read-write'))}>
+            Start with writing to it
+          </Button>
+        </div>
+      )}
       <TextArea label="Policy document (JSON)" mono required rows={17} value={document} onChange={setDocument} />
       {edited === undefined && (
         <Checkbox label="Give it the meaning that it has in MinIO" value={minio} onChange={setMinio} />
@@ -88,10 +99,6 @@ export function Policies() {
 export function PolicyPage({ name }: { readonly name: string }) {
   const policy = useLoad(() => control({ verb: 'policy-show', name }), [name]);
   const [editing, setEditing] = useState(false);
-  const close = () => {
-    setEditing(false);
-    policy.reload();
-  };
   const actions = policy.data?.built_in === false && (
     <>
       <Button icon="edit" onClick={() => setEditing(true)}>
@@ -111,7 +118,6 @@ export function PolicyPage({ name }: { readonly name: string }) {
       empty={`The policy is attached to no ${kind}.`}
       add={(names) => ({ verb: 'policy-attach', policies: [name], [`${kind}s`]: names })}
       remove={(holder) => ({ verb: 'policy-detach', policies: [name], [`${kind}s`]: [holder] })}
-      onChange={policy.reload}
     />
   );
   return (
@@ -134,7 +140,7 @@ export function PolicyPage({ name }: { readonly name: string }) {
             <Card title="Document">
               <pre>{indented(details.document)}</pre>
             </Card>
-            {editing && <PolicyDialog edited={details} onClose={close} />}
+            {editing && <PolicyDialog edited={details} onClose={() => setEditing(false)} />}
           </>
         )}
       </Loaded>

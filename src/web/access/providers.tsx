@@ -2,17 +2,17 @@
 import { useState } from 'preact/hooks';
 import type { ProviderReport } from '../../admin/sso/settings.js';
 import { SSO_CALLBACK_PATH } from '../../frontend/console/api/messages.js';
-import { ApiError, control } from '../api/client.js';
+import { control, fieldError } from '../api/client.js';
 import { Listing } from '../buckets/listing.js';
 import { Button } from '../ui/button.js';
 import { confirm, Dialog, FormDialog } from '../ui/dialog.js';
-import { Checkbox, TextArea, TextField } from '../ui/field.js';
+import { Checkbox, TextArea, TextField, useForm } from '../ui/field.js';
 import { Notice } from '../ui/indicators.js';
-import { useLoad } from '../ui/load.js';
+import { ONCE, useLoad } from '../ui/load.js';
+import { Message } from '../ui/message.js';
 import { Card } from '../ui/page.js';
 import { Empty, Loaded } from '../ui/states.js';
 import type { Column } from '../ui/table.js';
-import { runWithToast } from '../ui/toast.js';
 
 const COLUMNS: readonly Column<ProviderReport>[] = [
   { header: 'Provider', cell: ({ provider }) => provider },
@@ -26,12 +26,12 @@ const words = (text: string): string[] => text.split(/[\s,]+/).filter((word) => 
 function parseMapping(line: string): { value: string; group: string } {
   const [, value, group] = /^(.+)=([^=]+)$/.exec(line) ?? [];
   if (value === undefined || group === undefined) {
-    throw new ApiError('EINVAL', `The mapping "${line}" does not have the form VALUE=GROUP.`, 400);
+    throw fieldError('groupMap', `The mapping "${line}" does not have the form VALUE=GROUP.`);
   }
   return { value: value.trim(), group: group.trim() };
 }
 
-function textsOf(before: ProviderReport | undefined) {
+function formOf(before: ProviderReport | undefined) {
   return {
     name: before?.provider ?? '',
     issuer: before?.issuer ?? '',
@@ -45,6 +45,8 @@ function textsOf(before: ProviderReport | undefined) {
     policyClaim: before?.policy_claim ?? 'policy',
     groupMap: before?.group_map.map(({ value, group }) => `${value}=${group}`).join('\n') ?? '',
     ca: '',
+    console: before?.console ?? true,
+    allowHttp: before?.allow_http ?? false,
   };
 }
 
@@ -55,31 +57,23 @@ function ProviderDialog({
   readonly before: ProviderReport | undefined;
   readonly onClose: () => void;
 }) {
-  const [texts, setTexts] = useState(textsOf(before));
-  const [isOffered, setOffered] = useState(before?.console ?? true);
-  const [allowHttp, setAllowHttp] = useState(before?.allow_http ?? false);
-  const field = (name: keyof typeof texts) => ({
-    value: texts[name],
-    onChange: (value: string) => setTexts((others) => ({ ...others, [name]: value })),
-  });
+  const { form, field, changes } = useForm(formOf(before));
   const save = () => {
-    const { issuer, ...given } = texts;
+    const { issuer, ...given } = before === undefined ? form : changes;
     const settings = {
       ...given,
-      clientSecret: given.clientSecret.trim() || undefined,
-      ca: given.ca.trim() || undefined,
-      scopes: words(given.scopes),
-      audiences: words(given.audiences),
+      name: form.name.trim(),
+      clientSecret: form.clientSecret.trim() || undefined,
+      ca: form.ca.trim() || undefined,
+      scopes: given.scopes === undefined ? undefined : words(given.scopes),
+      audiences: given.audiences === undefined ? undefined : words(given.audiences),
       groupMap: given.groupMap
-        .split('\n')
+        ?.split('\n')
         .filter((line) => line.trim() !== '')
         .map(parseMapping),
-      console: isOffered,
-      allowHttp,
     };
-    return before === undefined
-      ? control({ verb: 'sso-add', issuer, ...settings })
-      : control({ verb: 'sso-edit', ...settings });
+    if (issuer === undefined) return control({ verb: 'sso-edit', ...settings });
+    return control({ verb: 'sso-add', ...settings, issuer: issuer.trim(), clientId: form.clientId.trim() });
   };
   const kept = 'Leave it empty to keep the present one.';
   const title = before === undefined ? 'Add a provider' : `Change the provider ${before.provider}`;
@@ -125,20 +119,27 @@ function ProviderDialog({
             {...field('policyClaim')}
           />
           <TextField label="Name claim" mono hint="It names a person in the audit trail." {...field('nameClaim')} />
-          <TextField label="Further audiences" mono hint="STS accepts tokens for these too." {...field('audiences')} />
+          <TextField
+            label="Further audiences"
+            option="--audience"
+            mono
+            hint="STS accepts tokens for these too."
+            {...field('audiences')}
+          />
           <TextArea
             label="Private CA in PEM"
+            option="--ca-file"
             mono
             rows={3}
             hint={before?.has_ca === true ? kept : undefined}
             {...field('ca')}
           />
-          <Checkbox label="Offer it on the sign-in page" value={isOffered} onChange={setOffered} />
+          <Checkbox label="Offer it on the sign-in page" {...field('console')} />
           <Checkbox
             label="Allow plain HTTP"
             hint="Anyone on the path to the provider could sign in."
-            value={allowHttp}
-            onChange={setAllowHttp}
+            option="--allow-http"
+            {...field('allowHttp')}
           />
         </div>
       </details>
@@ -147,7 +148,7 @@ function ProviderDialog({
 }
 
 function TestDialog({ name, onClose }: { readonly name: string; readonly onClose: () => void }) {
-  const test = useLoad(() => control({ verb: 'sso-test', name }), [name]);
+  const test = useLoad(() => control({ verb: 'sso-test', name }), [name], ONCE);
   return (
     <Dialog title={`Test of the provider ${name}`} onClose={onClose}>
       <Loaded load={test}>
@@ -156,7 +157,7 @@ function TestDialog({ name, onClose }: { readonly name: string; readonly onClose
             <p class="break">{issuer} answers, and publishes its keys. Only a sign-in can test the client secret.</p>
             {warnings.map((warning) => (
               <Notice key={warning} tone="warning">
-                Note that {warning}.
+                <Message text={warning} />
               </Notice>
             ))}
           </>
@@ -170,12 +171,14 @@ export function Providers() {
   const providers = useLoad(() => control({ verb: 'sso-list' }), []);
   const [editing, setEditing] = useState<{ readonly before?: ProviderReport } | undefined>(undefined);
   const [tested, setTested] = useState<string | undefined>(undefined);
-  const remove = async (name: string) => {
-    const message = 'Everyone who has signed in through it loses access at once. Their buckets stay.';
-    if (!(await confirm({ title: `Remove the provider ${name}?`, message, confirmLabel: 'Remove' }))) return;
-    await runWithToast(() => control({ verb: 'sso-remove', name }), `The provider ${name} is removed.`);
-    providers.reload();
-  };
+  const remove = (name: string) =>
+    confirm({
+      title: `Remove the provider ${name}?`,
+      message: 'Everyone who has signed in through it loses access at once. Their buckets stay.',
+      confirmLabel: 'Remove',
+      run: () => control({ verb: 'sso-remove', name }),
+      done: `The provider ${name} is removed.`,
+    });
   const actions = (each: ProviderReport) => (
     <>
       <Button small label={`Test ${each.provider}`} onClick={() => setTested(each.provider)}>
@@ -194,7 +197,7 @@ export function Providers() {
         small
         icon="trash"
         label={`Remove ${each.provider}`}
-        onClick={() => void remove(each.provider)}
+        onClick={() => remove(each.provider)}
       />
     </>
   );
@@ -208,10 +211,6 @@ export function Providers() {
       With an OpenID Connect provider, persons sign in here and to S3 without an access key.
     </Empty>
   );
-  const close = () => {
-    setEditing(undefined);
-    providers.reload();
-  };
   return (
     <Card title="Single sign-on" flush actions={button}>
       <Loaded load={providers}>
@@ -229,7 +228,7 @@ export function Providers() {
       <p class="listing-bar muted small">
         Only the command <code>ostraka sso set</code> chooses administrators, or changes a provider that has some.
       </p>
-      {editing !== undefined && <ProviderDialog before={editing.before} onClose={close} />}
+      {editing !== undefined && <ProviderDialog before={editing.before} onClose={() => setEditing(undefined)} />}
       {tested !== undefined && <TestDialog name={tested} onClose={() => setTested(undefined)} />}
     </Card>
   );

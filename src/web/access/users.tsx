@@ -46,21 +46,28 @@ function quotaColumn(quotas: ReadonlyMap<string, QuotaView>): Column<UserReport>
 
 function CreateDialog({ onClose }: { readonly onClose: () => void }) {
   const [name, setName] = useState('');
-  const [policies, setPolicies] = useState<string[]>([]);
+  const [policies, setPolicies] = useState(['own-buckets']);
   const [groups, setGroups] = useState<string[]>([]);
   // Undefined until the daemon has refused the name of a deleted user.
   const [reuseName, setReuseName] = useState<boolean | undefined>(undefined);
   const create = async () => {
-    await control({ verb: 'user-create', name, policies, groups, reuseName }).catch((error: unknown) => {
-      if (!(error instanceof ApiError) || error.subcode !== SUBCODES.nameOfDeletedUser) throw error;
-      setReuseName(false);
-      throw new ApiError(error.code, error.message, error.status);
+    const request = {
+      verb: 'user-create',
+      name: name.trim(),
+      policies,
+      groups,
+      reuseName,
+      noDefaultPolicy: true,
+    } as const;
+    await control(request).catch((error: unknown) => {
+      if (error instanceof ApiError && error.subcode === SUBCODES.nameOfDeletedUser) setReuseName(false);
+      throw error;
     });
-    navigate(accountLink('user', name));
+    navigate(accountLink('user', request.name));
   };
   return (
     <FormDialog title="Create a user" submitLabel="Create" onSubmit={create} onClose={onClose}>
-      <TextField label="Name" required value={name} onChange={setName} />
+      <TextField label="Name" name="name" required value={name} onChange={setName} />
       <Chooser kind="policy" label="Policies" value={policies} onChange={setPolicies} />
       <Chooser kind="group" label="Groups" value={groups} onChange={setGroups} />
       {reuseName !== undefined && (
@@ -84,10 +91,6 @@ export function Users() {
   const columns = ofUsers.size === 0 ? COLUMNS : [...COLUMNS, quotaColumn(ofUsers)];
   const [creating, setCreating] = useState(false);
   const [importing, setImporting] = useState(false);
-  const closeImport = () => {
-    setImporting(false);
-    users.reload();
-  };
   const button = (
     <>
       <Button onClick={() => setImporting(true)}>Import from MinIO</Button>
@@ -107,12 +110,12 @@ export function Users() {
         {(rows) => <Listing label="Users" columns={columns} rows={rows} rowKey={({ user }) => user} empty={empty} />}
       </Loaded>
       {creating && <CreateDialog onClose={() => setCreating(false)} />}
-      {importing && <ImportDialog onClose={closeImport} />}
+      {importing && <ImportDialog onClose={() => setImporting(false)} />}
     </Card>
   );
 }
 
-function Details({ user, onChange }: { readonly user: UserDetails; readonly onChange: () => void }) {
+function Details({ user }: { readonly user: UserDetails }) {
   const users = [user.user];
   return (
     <>
@@ -128,7 +131,7 @@ function Details({ user, onChange }: { readonly user: UserDetails; readonly onCh
           ]}
         />
       </Card>
-      <KeyList user={user.user} version={user.disabled} />
+      <KeyList user={user.user} />
       <QuotaCard kind="user" name={user.user} />
       <div class="columns">
         <Relation
@@ -138,7 +141,6 @@ function Details({ user, onChange }: { readonly user: UserDetails; readonly onCh
           empty="No policy is attached to the user directly."
           add={(policies) => ({ verb: 'policy-attach', policies, users })}
           remove={(policy) => ({ verb: 'policy-detach', policies: [policy], users })}
-          onChange={onChange}
         />
         <Relation
           title="Groups"
@@ -147,7 +149,6 @@ function Details({ user, onChange }: { readonly user: UserDetails; readonly onCh
           empty="The user is in no group."
           add={(groups) => ({ verb: 'user-set', name: user.user, groups })}
           remove={(name) => ({ verb: 'group-remove', name, users })}
-          onChange={onChange}
         />
       </div>
     </>
@@ -156,16 +157,16 @@ function Details({ user, onChange }: { readonly user: UserDetails; readonly onCh
 
 export function UserPage({ name }: { readonly name: string }) {
   const user = useLoad(() => control({ verb: 'user-show', name }), [name]);
-  const toggle = async () => {
-    const disabled = user.data?.disabled !== true;
-    const message = 'None of the user’s keys works until the user is enabled again.';
-    if (disabled && !(await confirm({ title: `Disable ${name}?`, message, confirmLabel: 'Disable' }))) return;
-    await runWithToast(
-      () => control({ verb: 'user-set', name, disabled }),
-      `The user is ${disabled ? 'disabled' : 'enabled'}.`,
-    );
-    user.reload();
-  };
+  const enable = () =>
+    void runWithToast(() => control({ verb: 'user-set', name, disabled: false }), 'The user is enabled.');
+  const disable = () =>
+    confirm({
+      title: `Disable ${name}?`,
+      message: 'None of the user’s keys works until the user is enabled again.',
+      confirmLabel: 'Disable',
+      run: () => control({ verb: 'user-set', name, disabled: true }),
+      done: 'The user is disabled.',
+    });
   const actions = user.data !== undefined && (
     <>
       <Button icon="shield" href={href(['access', 'tester'], { user: name })}>
@@ -174,7 +175,9 @@ export function UserPage({ name }: { readonly name: string }) {
       <Button icon="history" href={href(['access', 'audit'], { user: name })}>
         Activity
       </Button>
-      <Button onClick={() => void toggle()}>{user.data.disabled ? 'Enable the user' : 'Disable the user'}</Button>
+      <Button onClick={user.data.disabled ? enable : disable}>
+        {user.data.disabled ? 'Enable the user' : 'Disable the user'}
+      </Button>
       <DeleteButton kind="user" name={name}>
         The user and all of the user’s keys are deleted, which cannot be undone. The user must own no bucket. Files
         stay.
@@ -183,7 +186,7 @@ export function UserPage({ name }: { readonly name: string }) {
   );
   return (
     <Page title={name} back={{ label: 'Users', href: accountLink('user') }} actions={actions}>
-      <Loaded load={user}>{(details) => <Details user={details} onChange={user.reload} />}</Loaded>
+      <Loaded load={user}>{(details) => <Details user={details} />}</Loaded>
     </Page>
   );
 }

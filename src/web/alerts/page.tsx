@@ -21,7 +21,6 @@ import { AddReceiverDialog, LEVELS } from './add.js';
 type Receiver = ReceiverReport & DeliveryReport;
 type Line = readonly [Tone, string];
 
-const LIST_EVERY_MS = 5000;
 const TYPES: Readonly<Partial<Record<string, string>>> = { mail: 'Mail', webhook: 'Webhook', command: 'Command' };
 
 function Delivery({ receiver: { error, delivered_at: at, pending, dropped } }: { readonly receiver: Receiver }) {
@@ -46,7 +45,15 @@ function Delivery({ receiver: { error, delivered_at: at, pending, dropped } }: {
 }
 
 const COLUMNS: readonly Column<Receiver>[] = [
-  { header: 'Receiver', cell: ({ receiver }) => <strong class="break">{receiver}</strong> },
+  {
+    header: 'Receiver',
+    cell: ({ id, receiver }) => (
+      <>
+        <strong class="break">{receiver}</strong>
+        <p class="muted small">Receiver {id}</p>
+      </>
+    ),
+  },
   { header: 'Kind', cell: ({ type, format }) => `${TYPES[type] ?? type}${format === null ? '' : ` (${format})`}` },
   { header: 'Gets', cell: ({ level }) => LEVELS.find(({ value }) => value === level)?.label },
   { header: 'Delivery', cell: (receiver) => <Delivery receiver={receiver} /> },
@@ -69,24 +76,31 @@ async function sendTest(id: number, isCluster: boolean): Promise<Line[]> {
 }
 
 export function AlertsPage({ session }: PageProps) {
-  const load = useLoad(() => control({ verb: 'alert-list' }), [], LIST_EVERY_MS);
+  const load = useLoad(() => control({ verb: 'alert-list' }), []);
   const [isAdding, closeForm] = useRouteFlag('add');
   const [lines, setLines] = useState<readonly Line[]>([]);
   const test = async (id: number) => {
     setLines([['info', 'The test is being sent…']]);
-    load.reload();
     setLines(
       await sendTest(id, session.cluster === true).catch((error: unknown): Line[] => [['danger', errorText(error)]]),
     );
     load.reload();
   };
-  const remove = async ({ id, receiver }: Receiver) => {
-    const message = <span class="break">The pool then sends no more alerts to {receiver}.</span>;
-    if (!(await confirm({ title: 'Remove this receiver?', message, confirmLabel: 'Remove' }))) return;
-    await runWithToast(() => control({ verb: 'alert-remove', id }), 'The receiver was removed.');
-    setLines([]);
-    load.reload();
-  };
+  const remove = ({ id, receiver }: Receiver) =>
+    confirm({
+      title: `Remove receiver ${id}?`,
+      message: <span class="break">The pool then sends no more alerts to {receiver}.</span>,
+      confirmLabel: 'Remove',
+      run: () => control({ verb: 'alert-remove', id }).then(() => setLines([])),
+      done: 'The receiver was removed.',
+    });
+  const levelChoices = ({ id, level }: Receiver) =>
+    LEVELS.filter(({ value }) => value !== level).map(({ value, label }) => ({
+      label: `Send ${label.toLowerCase()}`,
+      icon: 'bell' as const,
+      onSelect: () =>
+        void runWithToast(() => control({ verb: 'alert-set', id, level: value }), 'The receiver is saved.'),
+    }));
   const actions = (row: Receiver) => (
     <>
       <Button small label={`Test ${row.receiver}`} onClick={() => void test(row.id)}>
@@ -94,7 +108,7 @@ export function AlertsPage({ session }: PageProps) {
       </Button>
       <Menu
         label={`Actions for ${row.receiver}`}
-        items={[{ label: 'Remove', icon: 'trash', danger: true, onSelect: () => void remove(row) }]}
+        items={[...levelChoices(row), { label: 'Remove', icon: 'trash', danger: true, onSelect: () => remove(row) }]}
       />
     </>
   );

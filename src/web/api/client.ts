@@ -35,8 +35,10 @@ export interface RequestOptions {
 const TOKEN_ITEM = 'ostraka-token';
 const FLOW_ITEM = 'ostraka-flow';
 const LEFT_ITEM = 'ostraka-left';
+const ENDED_ITEM = 'ostraka-ended';
 let ticket = '';
 let isCluster = false;
+let isLeaving = false;
 
 /**
  * The partition of a cluster that the operator has chosen. Another choice loads the page again, so no task can change
@@ -54,6 +56,10 @@ export function inPartition(partition: number, link: string): string {
 
 /** `code` is an errno name or the code of an S3 error. `status` is 0 if the daemon could not be reached. */
 export class ApiError extends Error {
+  /** The field of the request that is at fault, and the message without its name. */
+  field?: string | undefined;
+  brief?: string | undefined;
+
   constructor(
     readonly code: string,
     message: string,
@@ -63,6 +69,16 @@ export class ApiError extends Error {
   ) {
     super(message);
   }
+}
+
+/** Returns the error that a form shows beside the field with this name. */
+export function fieldError(field: string, message: string): ApiError {
+  return Object.assign(new ApiError('EINVAL', message, 400), { field });
+}
+
+/** Returns true if an error is an `ApiError` with one of these codes. */
+export function hasCode(error: unknown, ...codes: string[]): boolean {
+  return error instanceof ApiError && codes.includes(error.code);
 }
 
 function queryText(query: Query = {}): string {
@@ -76,8 +92,8 @@ async function errorOf(response: Response): Promise<ApiError> {
   const { status, headers } = response;
   const text = await response.text();
   if (text !== '' && headers.get('content-type')?.startsWith('application/json') === true) {
-    const { code, message, hint, subcode } = (JSON.parse(text) as ErrorAnswer).error;
-    return new ApiError(code, message, status, hint, subcode);
+    const { code, message, hint, subcode, field, brief } = (JSON.parse(text) as ErrorAnswer).error;
+    return Object.assign(new ApiError(code, message, status, hint, subcode), { field, brief });
   }
   // The answer to a HEAD has no body. The parser's report of that has inline styles, which the content security policy
   // refuses.
@@ -100,7 +116,7 @@ async function send(
   const type: Record<string, string> = json === undefined ? {} : { 'content-type': 'application/json' };
   const sent = { ...headers, ...type, [TOKEN_HEADER]: localStorage.getItem(TOKEN_ITEM) ?? '' };
   try {
-    return await fetch(path + queryText({ ...query, ...IN_PARTITION }), {
+    return await fetch(path + queryText({ ...IN_PARTITION, ...query }), {
       method,
       headers: sent,
       body: json === undefined ? body : JSON.stringify(json),
@@ -123,7 +139,10 @@ export async function api(method: string, path: string, options?: RequestOptions
   const response = await send(method, path, options);
   if (response.ok) return response;
   // If another tab has signed in meanwhile, its session must not be ended.
-  if (response.status === 401 && token === localStorage.getItem(TOKEN_ITEM)) await signOut();
+  if (response.status === 401 && !isLeaving && token === localStorage.getItem(TOKEN_ITEM)) {
+    sessionStorage.setItem(ENDED_ITEM, '');
+    await signOut();
+  }
   throw await errorOf(response);
 }
 
@@ -175,7 +194,15 @@ export async function returnFromProvider(): Promise<void> {
  */
 export function leave(): Promise<void> {
   localStorage.setItem(LEFT_ITEM, '');
+  isLeaving = true;
   return signOut();
+}
+
+/** Returns true, once, if the sign-in page was loaded because the daemon no longer knew the session. */
+export function takeSessionEnd(): boolean {
+  const hasEnded = sessionStorage.getItem(ENDED_ITEM) !== null;
+  sessionStorage.removeItem(ENDED_ITEM);
+  return hasEnded;
 }
 
 /** Ends the session, and loads the sign-in page. */

@@ -2,17 +2,20 @@
  * Adds a backup in two steps: the destination, and then the key of a repository. A new key is saved before anything
  * depends on it.
  */
-import { useRef, useState } from 'preact/hooks';
+import { useState } from 'preact/hooks';
 import type { ControlRequest } from '../../admin/operations.js';
 import { SUBCODES } from '../../base/subcodes.js';
-import { ApiError, control } from '../api/client.js';
+import { ApiError, control, fieldError, hasCode } from '../api/client.js';
+import { poolSource } from '../files/pool-source.js';
 import { Button } from '../ui/button.js';
 import { Copyable } from '../ui/copy.js';
 import { FormDialog } from '../ui/dialog.js';
 import { Checkbox, Select, TextArea, TextField, useForm } from '../ui/field.js';
 import { plural } from '../ui/format.js';
 import { Notice } from '../ui/indicators.js';
+import { usePoolPath } from '../ui/pool-status.js';
 import { saveText } from '../ui/save.js';
+import { keepCounts, NEW_SCHEDULE, ScheduleFields, timeOfDay } from './schedule-fields.js';
 
 type Request = ControlRequest<'backup-add'>;
 /** What the address holds now. */
@@ -25,69 +28,35 @@ const KINDS = [
   { value: 's3', label: 'A bucket in an S3 store' },
   { value: 'ssh', label: 'A pool on another machine, over ssh' },
 ] as const;
-const INTERVALS = [
-  { value: '3600', label: 'Every hour' },
-  { value: '86400', label: 'Every day' },
-  { value: '604800', label: 'Every week' },
-  { value: '', label: 'Only on request' },
-] as const;
-const ABSENCES = [
-  { value: '', label: 'Is always there' },
-  { value: '1209600', label: 'May be away for 14 days' },
-  { value: '3456000', label: 'May be away for 40 days' },
-] as const;
-const MONTH = { hourly: 24, daily: 30, weekly: 0, monthly: 0, yearly: 0 };
-const KEEPS = {
-  month: MONTH,
-  year: { ...MONTH, monthly: 12 },
-  last: { ...MONTH, hourly: 0, daily: 0, last: 10 },
-  all: undefined,
-};
-const KEEP_OPTIONS = [
-  { value: 'month', label: '24 hours and 30 days' },
-  { value: 'year', label: '24 hours, 30 days, 12 months' },
-  { value: 'last', label: 'The last 10 points' },
-  { value: 'all', label: 'Every point' },
-] as const;
 
 const NEW_BACKUP = {
   name: '',
   kind: 'directory' as (typeof KINDS)[number]['value'],
   directory: '',
   ssh: '',
-  path: '/',
   endpoint: '',
   bucket: '',
   region: '',
   id: '',
   secret: '',
-  every: '86400' as (typeof INTERVALS)[number]['value'],
-  at: '',
-  away: '' as (typeof ABSENCES)[number]['value'],
-  keep: 'year' as keyof typeof KEEPS,
+  ...NEW_SCHEDULE,
 };
-type Form = ReturnType<typeof useForm<typeof NEW_BACKUP>>;
+type Form = Pick<ReturnType<typeof useForm<typeof NEW_BACKUP>>, 'form' | 'field'>;
 
 /** @throws Error */
 function addressOf({ kind, directory, ssh, bucket, endpoint, region }: Form['form']): string {
   if (kind === 'ssh') return `ssh://${ssh.trim().replace(/^ssh:\/\//i, '')}`;
-  if (kind === 'directory' && !directory.startsWith('/')) throw new Error('The directory must begin with a slash.');
-  if (kind === 'directory') return directory;
-  if (!/^(https?:\/\/|$)/i.test(endpoint.trim())) throw new Error('The endpoint must begin with https:// or http://.');
+  if (kind === 'directory') {
+    if (!directory.trim().startsWith('/')) throw fieldError('directory', 'The directory must begin with a slash.');
+    return directory.trim();
+  }
+  if (!/^(https?:\/\/|$)/i.test(endpoint.trim())) {
+    throw fieldError('endpoint', 'The endpoint must begin with https:// or http://.');
+  }
   const query = Object.entries({ endpoint, region }).flatMap(([name, value]) =>
     value.trim() === '' ? [] : `${name}=${value.trim()}`,
   );
   return `s3://${bucket.trim().replace(/^s3:\/\//i, '')}${query.length === 0 ? '' : `?${query.join('&')}`}`;
-}
-
-const hasTimeOfDay = ({ every }: Form['form']): boolean => every === '86400' || every === '604800';
-
-/** @throws Error */
-function timeOfDay(form: Form['form']): string | undefined {
-  const text = form.at.trim();
-  if (text === '' || !hasTimeOfDay(form)) return undefined;
-  if (!/^([01]?\d|2[0-3]):[0-5]\d$/.test(text)) throw new Error('The time of day must have the form 03:30.');
-  return text.padStart(5, '0');
 }
 
 function requestOf(form: Form['form']): Request {
@@ -95,7 +64,7 @@ function requestOf(form: Form['form']): Request {
   const credentials = kind === 's3' ? { accessKeyId: id.trim(), secretAccessKey: secret } : undefined;
   const every = Number(form.every) || null;
   const away = kind === 'directory' && form.away !== '' ? Number(form.away) : undefined;
-  const keep = KEEPS[form.keep];
+  const keep = keepCounts(form);
   return {
     verb: 'backup-add',
     name: name.trim(),
@@ -150,7 +119,7 @@ function newKey(): string {
 
 interface KeyProps {
   readonly request: Request;
-  readonly add: (request: Request) => Promise<void>;
+  readonly add: (request: Request) => Promise<unknown>;
   readonly onClose: () => void;
 }
 
@@ -290,46 +259,55 @@ function repositoryKind(header: { readonly slots: readonly unknown[] } | null) {
   return header.slots.length > 0 ? 'encrypted' : 'unencrypted';
 }
 
+/** @throws ApiError */
+async function checkNameAndFolder({ name, path = '/' }: Request): Promise<void> {
+  const { backups } = await control({ verb: 'backup-list' });
+  if (backups.some((backup) => backup.name === name)) throw fieldError('name', 'Another backup has this name.');
+  const view = { path: path.split('/').filter(Boolean), snapshot: undefined, deleted: false };
+  await poolSource.list(view, { prefix: '' }).catch((error: unknown) => {
+    throw hasCode(error, 'ENOENT', 'ENOTDIR') ? fieldError('path', 'The pool has no such folder.') : error;
+  });
+}
+
 export function AddBackupDialog({ onAdded, onClose }: AddProps) {
   const { form, field } = useForm(NEW_BACKUP);
   const [next, setNext] = useState<{ readonly request: Request; readonly found: Found } | undefined>(undefined);
   /** A key that was saved stays valid if the operator goes back to correct the form. */
   const [key] = useState(newKey);
-  /** The first dialog closes for the second, which leads back to it unless it has added the backup. */
-  const continues = useRef(false);
+  const poolPath = usePoolPath();
   const [offer, setOffer] = useState<Offer | undefined>(undefined);
   const [expiry, setExpiry] = useState<Expiry | undefined>(undefined);
   const add = async (request: Request) => {
     try {
       const { name, warnings } = await control({ ...request, refuseUnrestored: true });
       onAdded(name, warnings);
+      return true;
     } catch (thrown) {
       if (!(thrown instanceof ApiError) || thrown.subcode !== SUBCODES.notRestored) throw thrown;
-      continues.current = true;
       setOffer({ request, message: thrown.message });
+      return false;
     }
   };
   const attach = async (request: Request) => {
     const { expiring_points: points = 0 } = await control({ ...request, dryRun: true });
     if (points === 0) return add(request);
-    continues.current = true;
     setExpiry({ request, points });
+    return false;
   };
   const submit = async () => {
-    const request = requestOf(form);
+    const request = requestOf({ ...form, path: poolPath(form.path) });
     if (form.kind === 'ssh') return attach(request);
+    // The form's own fields are checked before a key is made and saved.
+    await checkNameAndFolder(request);
     const { header } = await control({
       verb: 'backup-header',
       address: request.address,
       credentials: request.credentials,
     });
-    continues.current = true;
     setNext({ request, found: repositoryKind(header) });
+    return false;
   };
-  const back = () => {
-    continues.current = false;
-    setNext(undefined);
-  };
+  const back = () => setNext(undefined);
   const leaveOffer = () => {
     setOffer(undefined);
     back();
@@ -350,27 +328,14 @@ export function AddBackupDialog({ onAdded, onClose }: AddProps) {
       title="Add a backup"
       submitLabel={form.kind === 'ssh' ? 'Add the backup' : 'Continue'}
       onSubmit={submit}
-      onClose={() => continues.current || onClose()}
+      onClose={onClose}
     >
       <div class="field-grid">
         <TextField label="Name" required placeholder="usb" {...field('name')} />
         <Select label="Destination" options={KINDS} {...field('kind')} />
       </div>
       <Destination form={form} field={field} />
-      <div class="field-grid">
-        <Select label="Runs" options={INTERVALS} {...field('every')} />
-        <Select label="Keeps" options={KEEP_OPTIONS} {...field('keep')} />
-        {hasTimeOfDay(form) && (
-          <TextField
-            label="Time of day"
-            placeholder="03:30"
-            hint="In the zone of the pool's machine."
-            {...field('at')}
-          />
-        )}
-        {form.kind === 'directory' && <Select label="The disk" options={ABSENCES} {...field('away')} />}
-      </div>
-      <TextField label="Folder to copy" required mono hint="A slash stands for the whole pool." {...field('path')} />
+      <ScheduleFields form={form} field={field} isDirectory={form.kind === 'directory'} />
     </FormDialog>
   );
 }

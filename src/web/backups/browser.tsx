@@ -2,15 +2,16 @@
 import { useState } from 'preact/hooks';
 import type { FileReport } from '../../copies/backup/restore/browse/file-report.js';
 import { api, ApiError, contentUrl, control } from '../api/client.js';
-import { joinEntryPages, EntryNameCell, factColumns } from '../files/entry-table.js';
-import { Breadcrumbs, MoreEntries } from '../files/folder.js';
+import { EntryNameCell, factColumns, sortedEntries } from '../files/entry-table.js';
+import { Breadcrumbs } from '../files/folder.js';
 import { escapeName, escapePath, pathOfLink, shownName, type BrowserPath } from '../files/names.js';
 import { usePages } from '../files/pages.js';
 import type { ListedEntry } from '../files/source.js';
 import { Button } from '../ui/button.js';
 import { Checkbox } from '../ui/field.js';
-import { formatLocalTime } from '../ui/format.js';
+import { formatCount, formatLocalTime } from '../ui/format.js';
 import { Notice } from '../ui/indicators.js';
+import { ONCE } from '../ui/load.js';
 import { Card, Page } from '../ui/page.js';
 import { href } from '../ui/router.js';
 import { saveUrl } from '../ui/save.js';
@@ -18,7 +19,6 @@ import { Empty, Loaded } from '../ui/states.js';
 import { Table } from '../ui/table.js';
 import { runWithToast } from '../ui/toast.js';
 import { RestoreBackupDialog } from './restore-dialog.js';
-import { TransferList } from './transfer-list.js';
 
 /** A restore takes this many paths, and the head of a request has room for a URL of this length. */
 const SELECTED_MAX = 256;
@@ -79,12 +79,13 @@ function PointFolder(place: Place) {
     (after) => fetchPage(place, after),
     ({ next }) => next,
     [],
+    { everyMs: ONCE },
   );
   const [selected, setSelected] = useState<readonly string[]>([]);
   const [isRestoring, setRestoring] = useState(false);
   const [isPreparing, setPreparing] = useState(false);
   const report = load.data?.[0].point;
-  const entries = load.data === undefined ? [] : joinEntryPages(load.data);
+  const entries = sortedEntries(load.data ?? []);
   const unlisted = new Set(load.data?.flatMap(({ incomplete }) => incomplete?.paths ?? []));
   const chosenPaths = selected.length === 0 ? [path] : selected.map((each) => [...path, each]);
   const subject = selected.length === 0 ? 'this folder' : `${selected.length} selected`;
@@ -141,7 +142,6 @@ function PointFolder(place: Place) {
       description={report && `It has the state of ${formatLocalTime(report.at)}.`}
       actions={actions}
     >
-      <TransferList />
       {unlisted.size > 0 && (
         <Notice tone="danger">
           <span class="break">
@@ -167,7 +167,14 @@ function PointFolder(place: Place) {
             </div>
           )}
         </Loaded>
-        {more !== undefined && <MoreEntries count={entries.length} isBusy={isBusy} onMore={more} />}
+        {more !== undefined && (
+          <div class="folder-more">
+            <span class="muted small">These are the first {formatCount(entries.length)}.</span>
+            <Button busy={isBusy} onClick={more}>
+              Show more
+            </Button>
+          </div>
+        )}
       </Card>
       {isRestoring && report !== undefined && (
         <RestoreBackupDialog

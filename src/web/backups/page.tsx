@@ -1,12 +1,12 @@
 /** The Backups page. `#/backups?add` opens the form of a new backup, and `#/backups/NAME` shows the points of one. */
 import { changeSentences } from '../../copies/backup/common/damage-text.js';
-import { useEffect, useState } from 'preact/hooks';
+import { useState } from 'preact/hooks';
 import type { BackupReport } from '../../copies/backup/common/backup-report.js';
 import { control } from '../api/client.js';
 import { BACKUP_COLUMNS } from '../overview/copies.js';
+import { startTask } from '../tasks/requests.js';
 import { Button } from '../ui/button.js';
 import { confirm } from '../ui/dialog.js';
-import { useStore } from '../ui/load.js';
 import { Menu } from '../ui/menu.js';
 import { Card, Page, type PageProps } from '../ui/page.js';
 import { usePoolStatus } from '../ui/pool-status.js';
@@ -17,35 +17,39 @@ import { runWithToast, toast } from '../ui/toast.js';
 import { AddBackupDialog } from './add.js';
 import './backups.css';
 import { PointBrowser } from './browser.js';
+import { EditBackupDialog } from './edit.js';
 import { PointsPage } from './points.js';
 import { SheetDialog } from './sheet.js';
-import { TransferList } from './transfer-list.js';
-import { start, transfers } from './transfers.js';
 
-async function remove({ name, target }: BackupReport): Promise<void> {
+function remove({ name, target }: BackupReport): void {
   const message = (
     <span class="break">
       The pool stops copying, and forgets the key and the credentials. What is at {target} stays, but an encrypted
       backup then opens only with your copy of its key.
     </span>
   );
-  if (!(await confirm({ title: `Remove the backup "${name}"?`, message, confirmLabel: 'Remove', typed: name }))) return;
-  await runWithToast(async () => {
+  const run = async () => {
     const { snapshots_left: left } = await control({ verb: 'backup-remove', name, keepSnapshots: false });
     toast(
       `The backup "${name}" was removed.${left.length === 0 ? '' : ` These snapshots of it stay: ${left.join(', ')}.`}`,
     );
-  });
+  };
+  confirm({ title: `Remove the backup "${name}"?`, message, confirmLabel: 'Remove', typed: name, run });
 }
 
-async function confirmChange({ name, mass_change: change }: BackupReport): Promise<void> {
+function confirmChange({ name, mass_change: change }: BackupReport): void {
   const ofPoints = 'Something else has removed points of this backup. First find out what deletes at its destination.';
   const ofFiles =
     `${changeSentences(name, change).join(' ')} If you confirm that, the points and snapshots that still have them expire ` +
     'as usual. First restore what you miss, and run the backup.';
   const message = change === undefined ? ofPoints : ofFiles;
-  if (!(await confirm({ title: `Confirm the change in "${name}"?`, message, confirmLabel: 'Confirm' }))) return;
-  await runWithToast(() => control({ verb: 'backup-confirm', name }), 'The change is confirmed.');
+  confirm({
+    title: `Confirm the change in "${name}"?`,
+    message,
+    confirmLabel: 'Confirm',
+    run: () => control({ verb: 'backup-confirm', name }),
+    done: 'The change is confirmed.',
+  });
 }
 
 function BackupList() {
@@ -54,17 +58,18 @@ function BackupList() {
   const [sheet, setSheet] = useState<{ readonly name: string; readonly warnings?: readonly string[] } | undefined>(
     undefined,
   );
-  const running = useStore(transfers).filter(({ result }) => result === undefined).length;
-  useEffect(status.reload, [running]);
+  const [edited, setEdited] = useState<BackupReport | undefined>(undefined);
   const added = (name: string, warnings?: readonly string[], restores = false) => {
-    status.reload();
     if (restores) return navigate(href(['backups', name]), { replace: true });
     closeForm();
     setSheet({ name, warnings });
   };
   const actions = (backup: BackupReport) => {
     const { name } = backup;
-    const isOfCluster = backup.cluster_target !== undefined;
+    const reach = backup.cluster_target === undefined ? undefined : 'all';
+    const run = () => startTask(`Run of "${name}"`, { verb: 'backup-run', name, force: false }, reach);
+    const check = () =>
+      startTask(`Check of "${name}"`, { verb: 'backup-check', name, latest: false, quick: false }, reach);
     return (
       <>
         <Button small label={`Restore from ${name}`} href={href(['backups', name])}>
@@ -73,28 +78,16 @@ function BackupList() {
         <Menu
           label={`Actions for ${name}`}
           items={[
-            {
-              label: 'Run now',
-              icon: 'play',
-              onSelect: () => void start(`Run of "${name}"`, { verb: 'backup-run', name, force: false }, isOfCluster),
-            },
-            {
-              label: 'Check',
-              icon: 'shield',
-              onSelect: () =>
-                void start(
-                  `Check of "${name}"`,
-                  { verb: 'backup-check', name, latest: false, quick: false },
-                  isOfCluster,
-                ),
-            },
+            { label: 'Run now', icon: 'play', onSelect: () => void runWithToast(run) },
+            { label: 'Check', icon: 'shield', onSelect: () => void runWithToast(check) },
+            { label: 'Edit', icon: 'edit', onSelect: () => setEdited(backup) },
             (backup.mass_change ?? backup.vanished_points) !== undefined && {
               label: 'Confirm the change',
               icon: 'check',
-              onSelect: () => void confirmChange(backup).then(status.reload),
+              onSelect: () => confirmChange(backup),
             },
             { label: 'Recovery sheet', icon: 'text', onSelect: () => setSheet({ name }) },
-            { label: 'Remove', icon: 'trash', danger: true, onSelect: () => void remove(backup).then(status.reload) },
+            { label: 'Remove', icon: 'trash', danger: true, onSelect: () => remove(backup) },
           ]}
         />
       </>
@@ -113,7 +106,6 @@ function BackupList() {
   );
   return (
     <Page title="Backups" description="A backup keeps points in time of the pool in another place." actions={addButton}>
-      <TransferList />
       <Card flush>
         <Loaded load={status}>
           {({ backups }) =>
@@ -133,6 +125,7 @@ function BackupList() {
         </Loaded>
       </Card>
       {isAdding && <AddBackupDialog onAdded={added} onClose={closeForm} />}
+      {edited !== undefined && <EditBackupDialog backup={edited} onClose={() => setEdited(undefined)} />}
       {!isAdding && sheet !== undefined && <SheetDialog {...sheet} onClose={() => setSheet(undefined)} />}
     </Page>
   );

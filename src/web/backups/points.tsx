@@ -7,14 +7,13 @@ import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { formatBytes, formatCount, formatLocalTime } from '../ui/format.js';
 import { Badge } from '../ui/indicators.js';
-import { useLoad } from '../ui/load.js';
+import { ONCE, useLoad } from '../ui/load.js';
 import { Card, Page } from '../ui/page.js';
 import { usePoolStatus } from '../ui/pool-status.js';
 import { href } from '../ui/router.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { Table, type Column } from '../ui/table.js';
 import { RestoreBackupDialog } from './restore-dialog.js';
-import { TransferList } from './transfer-list.js';
 
 /** A backup may keep thousands, and each poll of the status renders the page. */
 const SHOWN_STEP = 100;
@@ -47,6 +46,8 @@ export function PointsPage({ name }: { readonly name: string }) {
   const load = useLoad(
     async () => (await allItems(0, (from) => control({ verb: 'backup-points', name, from }))).reverse(),
     [name, backup?.last_good?.finished_at, backup?.damage?.at],
+    // A store may charge for each listing, and a disk may sleep.
+    ONCE,
   );
   const [chosen, setChosen] = useState<PointReport | undefined>(undefined);
   const [shown, setShown] = useState(SHOWN_STEP);
@@ -71,7 +72,6 @@ export function PointsPage({ name }: { readonly name: string }) {
       back={{ label: 'Backups', href: href(['backups']) }}
       description={backup && <span class="break">{`It copies ${copiedText(backup)} to ${backup.target}.`}</span>}
     >
-      <TransferList />
       <Card title="Points in time" flush>
         <Loaded load={load}>
           {(all) => (

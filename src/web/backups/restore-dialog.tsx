@@ -2,12 +2,15 @@
 import { useState } from 'preact/hooks';
 import type { PointReport } from '../../copies/backup/common/results.js';
 import { shownName } from '../files/names.js';
+import { findVacantName, isVacant } from '../files/vacant-name.js';
+import { startTask } from '../tasks/requests.js';
 import { FormDialog } from '../ui/dialog.js';
 import { Select, TextField } from '../ui/field.js';
 import { formatLocalTime } from '../ui/format.js';
 import { Notice } from '../ui/indicators.js';
+import { ONCE, useLoad } from '../ui/load.js';
+import { usePoolPath, usePoolStatus } from '../ui/pool-status.js';
 import { KEPT_TEXT, OVERWRITE_OPTIONS } from '../ui/undo.js';
-import { start } from './transfers.js';
 
 const DOUBTS: Readonly<Record<NonNullable<PointReport['doubt']>, string>> = {
   empty: 'This point is empty. Another point may have the files.',
@@ -17,6 +20,14 @@ const DOUBTS: Readonly<Record<NonNullable<PointReport['doubt']>, string>> = {
 };
 
 const RULES = [{ value: '', label: 'Refuse the restore' }, ...OVERWRITE_OPTIONS] as const;
+
+/** A pool that replaces another gets its files back in their places. Anything else goes into a new folder. */
+async function proposePlace(name: string, point: PointReport, replacesPool: boolean): Promise<string> {
+  const [only = '/', second] = point.paths ?? [];
+  const original = second === undefined ? only : '/';
+  if (replacesPool && (await isVacant(original.split('/').filter(Boolean)))) return original;
+  return `/${await findVacantName([], (suffix) => `restored-${name}-${point.point}${suffix}`)}`;
+}
 
 export function RestoreBackupDialog({
   name,
@@ -31,24 +42,28 @@ export function RestoreBackupDialog({
   readonly onClose: () => void;
 }) {
   const [path, setPath] = useState('/');
-  const [into, setInto] = useState(`/restored-${name}-${point.point}`);
+  const poolPath = usePoolPath();
+  const ownPool = usePoolStatus().data?.pool_id;
+  const replacesPool = paths === undefined && path.trim() === '/' && point.pool !== ownPool;
+  const proposed = useLoad(() => proposePlace(name, point, replacesPool), [replacesPool], ONCE);
+  const [typed, setTyped] = useState<string | undefined>(undefined);
+  const into = typed ?? proposed.data ?? '';
   const [rule, setRule] = useState<(typeof RULES)[number]['value']>('');
-  const restore = () => {
-    void start(`Restore from "${name}" into ${into}`, {
+  const restore = () =>
+    startTask(`Restore from "${name}" into ${poolPath(into)}`, {
       verb: 'backup-restore',
       name,
       point: point.point,
-      path,
+      path: poolPath(path),
       paths: paths && [...paths],
-      into,
+      into: poolPath(into),
       overwrite: rule === '' ? undefined : rule,
     });
-    window.scrollTo(0, 0);
-  };
   return (
     <FormDialog
       title={`Restore the state of ${formatLocalTime(point.at)}`}
       submitLabel="Restore"
+      disabled={into === ''}
       onSubmit={restore}
       onClose={onClose}
     >
@@ -57,6 +72,8 @@ export function RestoreBackupDialog({
       {paths === undefined && (
         <TextField
           label="Folder or file to restore"
+          name="path"
+          option="--path"
           hint="Begin at the top of what was copied, as in /photos/summer. A slash stands for everything."
           required
           mono
@@ -66,13 +83,15 @@ export function RestoreBackupDialog({
       )}
       <TextField
         label="Restore into"
+        name="into"
+        option="--into"
         hint="A new folder of the pool, or a slash if the pool is empty. A file can also go into a folder that exists."
         required
         mono
         value={into}
-        onChange={setInto}
+        onChange={setTyped}
       />
-      <Select label="Files that exist" options={RULES} value={rule} onChange={setRule} />
+      <Select label="Files that exist" option="--overwrite" options={RULES} value={rule} onChange={setRule} />
       <p class="muted">{rule === '' || rule === 'never' ? 'Nothing is replaced.' : KEPT_TEXT}</p>
     </FormDialog>
   );

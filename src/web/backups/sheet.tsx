@@ -1,10 +1,10 @@
 /** Shows the recovery sheet of a backup. */
 import { control } from '../api/client.js';
-import { OverviewMessage } from '../overview/message.js';
 import { Button } from '../ui/button.js';
 import { Dialog } from '../ui/dialog.js';
 import { Notice } from '../ui/indicators.js';
-import { useLoad } from '../ui/load.js';
+import { ONCE, useLoad } from '../ui/load.js';
+import { Message } from '../ui/message.js';
 import { saveText } from '../ui/save.js';
 import { Loaded } from '../ui/states.js';
 
@@ -16,7 +16,7 @@ interface SheetProps {
 }
 
 export function SheetDialog({ name, warnings = [], onClose }: SheetProps) {
-  const load = useLoad(async () => (await control({ verb: 'backup-sheet', name })).sheet ?? '', [name]);
+  const load = useLoad(async () => (await control({ verb: 'backup-sheet', name })).sheet ?? '', [name], ONCE);
   const footer = (
     <>
       <Button
@@ -35,7 +35,7 @@ export function SheetDialog({ name, warnings = [], onClose }: SheetProps) {
     <Dialog wide title={`Recovery sheet of "${name}"`} footer={footer} onClose={onClose}>
       {warnings.map((warning) => (
         <Notice key={warning} tone="warning">
-          <OverviewMessage text={warning} />
+          <Message text={warning} />
         </Notice>
       ))}
       <Loaded load={load}>{(sheet) => <pre>{sheet}</pre>}</Loaded>

@@ -1,29 +1,33 @@
 /** The dialogs that create, open and delete a bucket. */
 import { useState } from 'preact/hooks';
 import { FormDialog } from '../ui/dialog.js';
-import { Checkbox, Select, TextField } from '../ui/field.js';
-import { useLoad } from '../ui/load.js';
+import { Checkbox, TextField } from '../ui/field.js';
+import { usePoolPath } from '../ui/pool-status.js';
 import { href, navigate } from '../ui/router.js';
 import { toast } from '../ui/toast.js';
+import { OwnerSelect } from './owner.js';
 import type { BucketProps, BucketSource } from './source.js';
-import { allPages } from '../../admin/paging.js';
-import { control } from '../api/client.js';
 
 interface Closable {
   readonly onClose: () => void;
 }
 
 export function CreateDialog({ source, onClose }: Closable & { readonly source: BucketSource }) {
-  const [name, setName] = useState('');
+  const [typed, setTyped] = useState('');
   const [owner, setOwner] = useState('');
   const [directory, setDirectory] = useState('');
   const [versioning, setVersioning] = useState(false);
   const [objectLock, setObjectLock] = useState(false);
-  const users =
-    useLoad(async () => (source.isOperator ? allPages({ request: control }, 'user-list') : []), []).data ?? [];
-  const owners = [{ value: '', label: 'No owner' }, ...users.map(({ user }) => ({ value: user, label: user }))];
+  const poolPath = usePoolPath();
   const create = async () => {
-    await source.create({ name, versioning, objectLock, owner: owner || undefined, directory: directory || undefined });
+    const name = typed.trim();
+    await source.create({
+      name,
+      versioning,
+      objectLock,
+      owner: owner || undefined,
+      directory: poolPath(directory) || undefined,
+    });
     toast(`The bucket ${name} is created.`);
     navigate(href(['buckets', name]));
   };
@@ -32,21 +36,18 @@ export function CreateDialog({ source, onClose }: Closable & { readonly source: 
       <TextField
         label="Name"
         required
+        name="name"
         hint="Use 3 to 63 lower-case letters, digits, dots and hyphens."
-        value={name}
-        onChange={setName}
+        value={typed}
+        onChange={setTyped}
       />
       {source.isOperator && (
         <>
-          <Select
-            label="Owner"
-            hint="The owner may do everything in the bucket."
-            options={owners}
-            value={owner}
-            onChange={setOwner}
-          />
+          <OwnerSelect value={owner} onChange={setOwner} />
           <TextField
             label="Existing directory (optional)"
+            name="directory"
+            option="--path"
             hint="Give a path from the root of the pool to publish its files, as far as their permissions allow."
             mono
             value={directory}
@@ -123,7 +124,7 @@ export function DeleteBucketDialog({
         {published || keepFiles ? 'Its directory and files stay in the pool.' : 'It must be empty.'}
       </p>
       {source.isOperator && !published && (
-        <Checkbox label="Keep the objects as files" value={keepFiles} onChange={setKeepFiles} />
+        <Checkbox label="Keep the objects as files" option="--keep-files" value={keepFiles} onChange={setKeepFiles} />
       )}
       <TextField label={`Type ${name} to confirm`} value={typed} onChange={setTyped} />
     </FormDialog>

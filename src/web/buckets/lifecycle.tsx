@@ -1,9 +1,10 @@
 /** The lifecycle rules of a bucket, with a form for the common ones. */
 import { useState } from 'preact/hooks';
 import type { Rule } from '../../frontend/s3/lifecycle/configuration.js';
+import { control, fieldError } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { confirm, FormDialog } from '../ui/dialog.js';
-import { Checkbox, TextField } from '../ui/field.js';
+import { Checkbox, TextField, useForm } from '../ui/field.js';
 import { Badge, Notice } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
 import { Menu } from '../ui/menu.js';
@@ -12,7 +13,7 @@ import { Empty } from '../ui/states.js';
 import { Table, type Column } from '../ui/table.js';
 import { runWithToast, toast } from '../ui/toast.js';
 import { Permitted } from './permitted.js';
-import { describeRuleActions, fitsForm, ruleToForm, formToRule, describeRuleScope, type RuleForm } from './rules.js';
+import { describeRuleActions, fitsForm, ruleToForm, formToRule, describeRuleScope } from './rules.js';
 import type { BucketProps } from './source.js';
 
 const NEW_RULE: Rule = { ID: '', Status: 'Enabled' };
@@ -29,24 +30,37 @@ const COLUMNS: readonly Column<Rule>[] = [
 
 const summaryOf = (rule: Rule): string => `${describeRuleScope(rule)}: ${describeRuleActions(rule).join('. ')}.`;
 
+/** Changes a rule as it is now, because somebody may have changed it since the page has loaded it. */
+async function changeRule({ source, name }: BucketProps, id: string, change: (present: Rule) => Rule): Promise<void> {
+  const present = (await source.rules(name)).find(({ ID }) => ID === id);
+  if (present === undefined) throw new Error('Somebody has deleted this rule meanwhile.');
+  await source.saveRule(name, change(present));
+}
+
+async function addRule({ source, name }: BucketProps, rule: Rule): Promise<void> {
+  const rules = await source.rules(name);
+  if (rules.some(({ ID }) => ID === rule.ID)) throw fieldError('id', 'Another rule has this name.');
+  await source.saveRule(name, rule);
+}
+
 interface RuleDialogProps extends BucketProps {
   readonly rule: Rule;
   readonly others: readonly Rule[];
   readonly onClose: () => void;
 }
 
-function RuleDialog({ source, name, rule, others, onClose }: RuleDialogProps) {
-  const [form, setForm] = useState(ruleToForm(rule));
-  const field = <Name extends keyof RuleForm>(key: Name) => ({
-    value: form[key],
-    onChange: (value: RuleForm[Name]) => setForm((last) => ({ ...last, [key]: value })),
-  });
+function RuleDialog({ rule, others, onClose, ...bucket }: RuleDialogProps) {
+  const { form, field, changes } = useForm(ruleToForm(rule));
   const isNew = rule === NEW_RULE;
   const taken = isNew && others.some(({ ID }) => ID === form.id);
   const wanted = formToRule(form, rule.Status);
   const deletes = form.expireDays + form.noncurrentDays + form.keptVersions !== '';
+  const withChanges = (present: Rule): Rule => {
+    if (!fitsForm(present)) throw new Error('Somebody has given this rule a setting that the form lacks.');
+    return formToRule({ ...ruleToForm(present), ...changes }, present.Status);
+  };
   const save = async () => {
-    await source.saveRule(name, wanted);
+    await (isNew ? addRule(bucket, wanted) : changeRule(bucket, rule.ID, withChanges));
     toast('The rule is saved.');
   };
   return (
@@ -96,41 +110,47 @@ function RuleDialog({ source, name, rule, others, onClose }: RuleDialogProps) {
 
 export function Lifecycle({ source, name }: BucketProps) {
   const rules = useLoad(() => source.rules(name), [name]);
-  const held = useLoad(async () => source.areRulesHeld?.(name), [name, rules.data]);
+  const held = useLoad(async () => source.areRulesHeld?.(name), [name]);
   const [edited, setEdited] = useState<Rule | undefined>(undefined);
-  const toggle = async (rule: Rule) => {
-    const Status = rule.Status === 'Enabled' ? 'Disabled' : 'Enabled';
-    if (
-      Status === 'Enabled' &&
-      !(await confirm({ title: `Enable ${rule.ID}?`, message: summaryOf(rule), confirmLabel: 'Enable' }))
-    ) {
-      return;
-    }
-    await runWithToast(() => source.saveRule(name, { ...rule, Status }), `The rule is ${Status.toLowerCase()}.`);
-    rules.reload();
-  };
-  const remove = async ({ ID }: Rule) => {
-    if (
-      !(await confirm({
-        title: `Delete the rule ${ID}?`,
-        message: 'The objects stay as they are.',
-        confirmLabel: 'Delete',
-      }))
-    ) {
-      return;
-    }
-    await runWithToast(() => source.removeRule(name, ID), 'The rule is deleted.');
-    rules.reload();
-  };
+  const setStatus = ({ ID }: Rule, Status: Rule['Status']) =>
+    changeRule({ source, name }, ID, (present) => ({ ...present, Status }));
+  const disable = (rule: Rule) => void runWithToast(() => setStatus(rule, 'Disabled'), 'The rule is disabled.');
+  const enable = (rule: Rule) =>
+    confirm({
+      title: `Enable ${rule.ID}?`,
+      message: summaryOf(rule),
+      confirmLabel: 'Enable',
+      run: () => setStatus(rule, 'Enabled'),
+      done: 'The rule is enabled.',
+    });
+  const remove = ({ ID }: Rule) =>
+    confirm({
+      title: `Delete the rule ${ID}?`,
+      message: 'The objects stay as they are.',
+      confirmLabel: 'Delete',
+      run: () => source.removeRule(name, ID),
+      done: 'The rule is deleted.',
+    });
+  const release = () =>
+    confirm({
+      title: 'Let the restored rules act?',
+      message: rules.data
+        ?.filter(({ Status }) => Status === 'Enabled')
+        .map(summaryOf)
+        .join(' '),
+      confirmLabel: 'Confirm',
+      run: () => control({ verb: 'lifecycle-confirm', bucket: name }),
+      done: 'The rules are confirmed.',
+    });
   const menu = (rule: Rule) => (
     <Menu
       label={`Actions for ${rule.ID}`}
       items={[
         fitsForm(rule) && { label: 'Edit', icon: 'edit', onSelect: () => setEdited(rule) },
         rule.Status === 'Enabled'
-          ? { label: 'Disable', icon: 'pause', onSelect: () => void toggle(rule) }
-          : { label: 'Enable', icon: 'play', onSelect: () => void toggle(rule) },
-        { label: 'Delete', icon: 'trash', danger: true, onSelect: () => void remove(rule) },
+          ? { label: 'Disable', icon: 'pause', onSelect: () => disable(rule) }
+          : { label: 'Enable', icon: 'play', onSelect: () => enable(rule) },
+        { label: 'Delete', icon: 'trash', danger: true, onSelect: () => remove(rule) },
       ]}
     />
   );
@@ -144,15 +164,14 @@ export function Lifecycle({ source, name }: BucketProps) {
       A rule deletes objects or old versions after some days, or moves them to another storage class.
     </Empty>
   );
-  const closeDialog = () => {
-    setEdited(undefined);
-    rules.reload();
-  };
   return (
     <Card title="Lifecycle rules" flush actions={rules.data !== undefined && add}>
       {held.data === true && (
         <Notice tone="warning">
-          These rules were restored, and do nothing until you run "ostraka lifecycle confirm".
+          <p>These rules were restored, and do nothing until you confirm them.</p>
+          <Button small onClick={release}>
+            Confirm the rules
+          </Button>
         </Notice>
       )}
       <Permitted load={rules} action="s3:GetLifecycleConfiguration">
@@ -168,7 +187,13 @@ export function Lifecycle({ source, name }: BucketProps) {
         )}
       </Permitted>
       {edited !== undefined && (
-        <RuleDialog source={source} name={name} rule={edited} others={rules.data ?? []} onClose={closeDialog} />
+        <RuleDialog
+          source={source}
+          name={name}
+          rule={edited}
+          others={rules.data ?? []}
+          onClose={() => setEdited(undefined)}
+        />
       )}
     </Card>
   );

@@ -8,13 +8,13 @@ import type { Migration, MigrationProblem } from '../../copies/migration/reports
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { Dialog } from '../ui/dialog.js';
-import { errorText, formatAgo, formatBytes, formatCount, plural, sentence } from '../ui/format.js';
+import { formatAgo, formatBytes, formatCount, plural, sentence } from '../ui/format.js';
 import { Badge, Progress, type Tone } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
 import { Card } from '../ui/page.js';
 import { Loaded } from '../ui/states.js';
 import { Table, type Column } from '../ui/table.js';
-import { toast } from '../ui/toast.js';
+import { runWithToast } from '../ui/toast.js';
 import { Listing } from './listing.js';
 
 const REFRESH_MS = 2000;
@@ -124,10 +124,7 @@ export function Migrations() {
   const runs = useLoad(listMigrations, [], REFRESH_MS);
   const [opened, setOpened] = useState<Migration | undefined>(undefined);
   if (runs.data === undefined || runs.data.length === 0) return null;
-  const cancel = ({ bucket }: Migration) =>
-    control({ verb: 'migrate-cancel', buckets: [bucket] }).then(runs.reload, (error: unknown) =>
-      toast(errorText(error), 'danger'),
-    );
+  const cancel = ({ bucket }: Migration) => runWithToast(() => control({ verb: 'migrate-cancel', buckets: [bucket] }));
   const actions = (run: Migration) => (
     <>
       {run.failures + run.left_out > 0 && (

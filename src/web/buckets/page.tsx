@@ -1,8 +1,10 @@
 /** The Buckets page: the list at `#/buckets`, and the settings of one bucket at `#/buckets/NAME`. */
 import { useState } from 'preact/hooks';
-import { chosenPartition, inPartition } from '../api/client.js';
+import { BucketKeyButton } from '../access/bucket-key.js';
+import { chosenPartition, control, inPartition } from '../api/client.js';
 import { TargetRules } from '../targets/rules.js';
 import { Button } from '../ui/button.js';
+import { confirm } from '../ui/dialog.js';
 import { formatLocalTime } from '../ui/format.js';
 import { Badge, Notice } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
@@ -16,6 +18,7 @@ import { CreateDialog, DeleteBucketDialog, OpenDialog } from './dialogs.js';
 import { Lifecycle } from './lifecycle.js';
 import { Listing } from './listing.js';
 import { Migrations } from './migrations.js';
+import { OwnerDialog, OwnerRefusal } from './owner.js';
 import { Permitted } from './permitted.js';
 import { BucketPolicy } from './policy.js';
 import { poolSource } from './pool-source.js';
@@ -65,10 +68,7 @@ function S3Notice() {
 function BucketList({ source }: { readonly source: BucketSource }) {
   const buckets = useLoad(() => source.list(), []);
   const [dialog, setDialog] = useState<'create' | 'open' | undefined>(undefined);
-  const close = () => {
-    setDialog(undefined);
-    buckets.reload();
-  };
+  const close = () => setDialog(undefined);
   const actions = (
     <>
       {!source.isOperator && <Button onClick={() => setDialog('open')}>Open by name</Button>}
@@ -81,7 +81,7 @@ function BucketList({ source }: { readonly source: BucketSource }) {
     <Empty icon="bucket" title="No buckets">
       {source.isOperator
         ? 'Create one, or publish a directory of the pool as a bucket.'
-        : 'You own no bucket, and may list no others.'}
+        : 'You own no bucket, and your policies name no other.'}
     </Empty>
   );
   const columns = source.isOperator ? OPERATOR_COLUMNS : [NAME, CREATED];
@@ -102,8 +102,30 @@ function BucketList({ source }: { readonly source: BucketSource }) {
   );
 }
 
+function release(name: string): void {
+  confirm({
+    title: `Release ${name}?`,
+    message: 'Its policy and its ACLs then apply to the public, and to every user here whose name they have.',
+    confirmLabel: 'Release',
+    run: () => control({ verb: 'bucket-set', name, release: true }),
+    done: 'The bucket is released.',
+  });
+}
+
+function secure(name: string): void {
+  confirm({
+    title: `Protect ${name}?`,
+    message:
+      'Local users can then no longer enter its directory, the permissions of files bind S3, and public ACLs have no effect.',
+    confirmLabel: 'Protect',
+    run: () => control({ verb: 'bucket-set', name, secure: true }),
+    done: 'The bucket has the protections of a new one.',
+  });
+}
+
 function Summary({ report }: { readonly report: BucketReport }) {
-  const { path, owner } = report;
+  const { bucket, path, owner } = report;
+  const [isChoosing, setChoosing] = useState(false);
   return (
     <Card>
       <Facts
@@ -115,12 +137,20 @@ function Summary({ report }: { readonly report: BucketReport }) {
           ['Created', formatLocalTime(report.created_at)],
         ]}
       />
+      <OwnerRefusal bucket={bucket} owner={owner} />
       {report.held && (
-        <p class="muted">
+        <Notice tone="warning">
           The bucket has come in a copy. It gives nothing to the public, or to users who did not come with it, until you
-          run <code>ostraka bucket set POOL {report.bucket} --release</code>.
-        </p>
+          release it.
+        </Notice>
       )}
+      <div class="row">
+        <BucketKeyButton bucket={bucket} />
+        <Button onClick={() => setChoosing(true)}>Change the owner</Button>
+        {report.held && <Button onClick={() => release(bucket)}>Release the bucket</Button>}
+        {report.missing_protections && <Button onClick={() => secure(bucket)}>Add the missing protections</Button>}
+      </div>
+      {isChoosing && <OwnerDialog bucket={bucket} owner={owner} onClose={() => setChoosing(false)} />}
     </Card>
   );
 }
@@ -150,7 +180,7 @@ function BucketDetails({ source, name }: BucketProps) {
             <Lifecycle source={source} name={name} />
             {source.isOperator && <TargetRules bucket={name} />}
             <BucketWebsite source={source} name={name} />
-            <BucketPolicy source={source} name={name} onChange={bucket.reload} />
+            <BucketPolicy source={source} name={name} />
           </>
         )}
       </Loaded>

@@ -2,11 +2,12 @@
 import { useState } from 'preact/hooks';
 import { Button } from '../ui/button.js';
 import { confirm, FormDialog } from '../ui/dialog.js';
-import { TextArea } from '../ui/field.js';
+import { TextArea, TextField } from '../ui/field.js';
 import { Notice } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
+import { useOverwriteCheck } from '../ui/overwriting.js';
 import { Card } from '../ui/page.js';
-import { runWithToast, toast } from '../ui/toast.js';
+import { toast } from '../ui/toast.js';
 import { Permitted } from './permitted.js';
 import type { BucketProps } from './source.js';
 
@@ -30,25 +31,35 @@ function PolicyDialog({
   onClose,
 }: BucketProps & { readonly stored: string | null; readonly onClose: () => void }) {
   const [text, setText] = useState(indented(stored ?? ''));
+  const [reader, setReader] = useState('');
+  const checkUnchanged = useOverwriteCheck(stored);
   const objects = `arn:aws:s3:::${name}/*`;
   const publicReading = formatPolicy({ Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: objects });
   const oneReader = formatPolicy({
     Effect: 'Allow',
-    Principal: { AWS: 'arn:aws:iam::000000000000:user/NAME' },
+    Principal: { AWS: `arn:aws:iam::000000000000:user/${reader.trim()}` },
     Action: ['s3:ListBucket', 's3:GetObject'],
     Resource: [`arn:aws:s3:::${name}`, objects],
   });
   const save = async () => {
+    checkUnchanged(await source.policy(name));
     await source.setPolicy(name, text);
     toast('The policy is saved.');
   };
   return (
     <FormDialog title="Bucket policy" submitLabel="Save the policy" wide onSubmit={save} onClose={onClose}>
       <TextArea label="Policy document (JSON)" mono required rows={14} value={text} onChange={setText} />
-      {['', publicReading, oneReader].includes(text) && (
+      {stored === null && (
         <div class="row">
           <span class="muted small">Start from an example:</span>
-          <Button small onClick={() => setText(oneReader)}>
+          <TextField
+            label="User who may read"
+            hideLabel
+            placeholder="Name of a user"
+            value={reader}
+            onChange={setReader}
+          />
+          <Button small disabled={reader.trim() === ''} onClick={() => setText(oneReader)}>
             One user may read
           </Button>
           <Button small onClick={() => setText(publicReading)}>
@@ -65,24 +76,21 @@ function PolicyDialog({
   );
 }
 
-export function BucketPolicy({ source, name, onChange }: BucketProps & { readonly onChange: () => void }) {
+export function BucketPolicy({ source, name }: BucketProps) {
   const policy = useLoad(() => source.policy(name), [name]);
   const [editing, setEditing] = useState(false);
-  const refresh = () => {
-    setEditing(false);
-    policy.reload();
-    onChange();
-  };
-  const remove = async () => {
-    const message = 'What it allows and what it denies both end at once.';
-    if (!(await confirm({ title: 'Remove the bucket policy?', message, confirmLabel: 'Remove' }))) return;
-    await runWithToast(() => source.setPolicy(name, null), 'The policy is removed.');
-    refresh();
-  };
+  const remove = () =>
+    confirm({
+      title: 'Remove the bucket policy?',
+      message: 'What it allows and what it denies both end at once.',
+      confirmLabel: 'Remove',
+      run: () => source.setPolicy(name, null),
+      done: 'The policy is removed.',
+    });
   const actions = policy.data !== undefined && (
     <>
       {policy.data !== null && (
-        <Button icon="trash" label="Remove the policy" onClick={() => void remove()}>
+        <Button icon="trash" label="Remove the policy" onClick={remove}>
           Remove
         </Button>
       )}
@@ -104,7 +112,9 @@ export function BucketPolicy({ source, name, onChange }: BucketProps & { readonl
           )
         }
       </Permitted>
-      {editing && <PolicyDialog source={source} name={name} stored={policy.data ?? null} onClose={refresh} />}
+      {editing && (
+        <PolicyDialog source={source} name={name} stored={policy.data ?? null} onClose={() => setEditing(false)} />
+      )}
     </Card>
   );
 }

@@ -1,5 +1,5 @@
 /** The operator's buckets, through the requests of `ostraka bucket` and `ostraka lifecycle`. */
-import { ApiError, control } from '../api/client.js';
+import { control } from '../api/client.js';
 import type { BucketSource } from './source.js';
 import { allPages } from '../../admin/paging.js';
 
@@ -13,16 +13,7 @@ export const poolSource: BucketSource = {
       objectLock || enabled ? { state: 'enabled' as const, objectLock: objectLock || undefined } : undefined;
     return control({ verb: 'bucket-create', name, owner, directory, versioning });
   },
-  remove: (name, keepFiles) =>
-    control({ verb: 'bucket-delete', name, keepFiles }).catch((error: unknown) => {
-      // The server's hint names an option of the command, which is a checkbox here.
-      if (error instanceof ApiError && error.code === 'ENOTEMPTY') {
-        const hint =
-          'Delete its objects first, or keep them as files. Any old versions must be deleted in either case.';
-        throw new ApiError(error.code, error.message, error.status, hint);
-      }
-      throw error;
-    }),
+  remove: (name, keepFiles) => control({ verb: 'bucket-delete', name, keepFiles }),
   describe: show,
   versioning: async (name) => (await show(name)).versioning,
   setVersioning: (name, state) => control({ verb: 'bucket-set', name, versioning: { state } }),

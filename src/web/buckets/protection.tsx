@@ -92,19 +92,15 @@ export function Protection({ source, name }: BucketProps) {
   const versioning = useLoad(() => source.versioning(name), [name]);
   const lock = useLoad(() => source.objectLock(name), [name]);
   const [editing, setEditing] = useState(false);
-  const change = async (state: NonNullable<Versioning>) => {
-    const message = `From now on, objects that are replaced or deleted in ${name} are not kept. The existing versions stay.`;
-    if (state === 'suspended' && !(await confirm({ title: 'Suspend versioning?', message, confirmLabel: 'Suspend' }))) {
-      return;
-    }
-    await runWithToast(() => source.setVersioning(name, state), `Versioning is ${state}.`);
-    versioning.reload();
-  };
-  const closeDialog = () => {
-    setEditing(false);
-    lock.reload();
-    versioning.reload();
-  };
+  const enable = () => void runWithToast(() => source.setVersioning(name, 'enabled'), 'Versioning is enabled.');
+  const suspend = () =>
+    confirm({
+      title: 'Suspend versioning?',
+      message: `From now on, objects that are replaced or deleted in ${name} are not kept. The existing versions stay.`,
+      confirmLabel: 'Suspend',
+      run: () => source.setVersioning(name, 'suspended'),
+      done: 'Versioning is suspended.',
+    });
   const lockText = (data: NonNullable<typeof lock.data>): string => {
     if (data.retention !== null) {
       return `Each new version is locked for ${periodOf(data.retention)} in ${data.retention.mode} mode.`;
@@ -123,7 +119,7 @@ export function Protection({ source, name }: BucketProps) {
                 <p class="muted">Object Lock keeps versioning enabled.</p>
               ) : (
                 <div class="row">
-                  <Button onClick={() => void change(state === 'enabled' ? 'suspended' : 'enabled')}>
+                  <Button onClick={state === 'enabled' ? suspend : enable}>
                     {state === 'enabled' ? 'Suspend versioning' : 'Enable versioning'}
                   </Button>
                 </div>
@@ -145,7 +141,7 @@ export function Protection({ source, name }: BucketProps) {
                   {data.enabled ? 'Change the default retention' : 'Enable Object Lock'}
                 </Button>
               </div>
-              {editing && <LockDialog source={source} name={name} lock={data} onClose={closeDialog} />}
+              {editing && <LockDialog source={source} name={name} lock={data} onClose={() => setEditing(false)} />}
             </>
           )}
         </Permitted>

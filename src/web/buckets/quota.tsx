@@ -1,20 +1,18 @@
 /** The usage of a quota, and the dialog that sets it. The pages of buckets, users and quotas share these. */
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
-import { control } from '../api/client.js';
+import { control, fieldError } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { confirm, FormDialog } from '../ui/dialog.js';
-import { Select, TextField } from '../ui/field.js';
+import { Select, TextField, useForm } from '../ui/field.js';
 import { formatBytes, formatCount } from '../ui/format.js';
 import { Badge, Progress } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
 import { Card, Facts } from '../ui/page.js';
 import { Loaded } from '../ui/states.js';
-import { runWithToast, toast } from '../ui/toast.js';
+import { toast } from '../ui/toast.js';
 import { NEARLY_FULL_SHARE, quotaUsedShare, type QuotaFigures } from '../../admin/monitoring/api/quota-share.js';
 import type { QuotaUsage } from '../../admin/monitoring/api/quota-report.js';
-
-export const QUOTA_REFRESH_MS = 5000;
 
 /** The usage, the limits and the state of a quota. */
 export type QuotaView = QuotaFigures & Pick<QuotaUsage, 'state'>;
@@ -44,18 +42,22 @@ function placeOf({ kind, name, ino }: QuotaSubject) {
 function ownerOf({ kind, name }: QuotaSubject) {
   if (kind === 'user') return { user: name };
   if (kind !== 'uid' && kind !== 'gid') return undefined;
-  if (!/^\d+$/.test(name)) throw new Error(`Give the ${kind} as a number.`);
+  if (!/^\d+$/.test(name)) throw fieldError('name', `Give the ${kind} as a number.`);
   return kind === 'uid' ? { uid: Number(name) } : { gid: Number(name) };
 }
 
-export async function clearQuota(holder: QuotaSubject): Promise<void> {
-  const message = `${KIND_LABELS[holder.kind]} ${holder.name} is then no longer limited by it. No file is affected.`;
-  if (!(await confirm({ title: 'Remove the quota?', message, confirmLabel: 'Remove' }))) return;
+export function clearQuota(holder: QuotaSubject): void {
   const owner = ownerOf(holder);
-  await runWithToast(async () => {
-    if (owner === undefined) await control({ verb: 'quota-clear', ...placeOf(holder) });
-    else await control({ verb: 'quota-owner-clear', ...owner });
-  }, 'The quota is removed.');
+  confirm({
+    title: 'Remove the quota?',
+    message: `${KIND_LABELS[holder.kind]} ${holder.name} is then no longer limited by it. No file is affected.`,
+    confirmLabel: 'Remove',
+    run: () =>
+      owner === undefined
+        ? control({ verb: 'quota-clear', ...placeOf(holder) })
+        : control({ verb: 'quota-owner-clear', ...owner }),
+    done: 'The quota is removed.',
+  });
 }
 
 function usageTone(share: number) {
@@ -92,10 +94,10 @@ const UNIT_BYTES = { TiB: 2 ** 40, GiB: 2 ** 30, MiB: 2 ** 20, KiB: 2 ** 10, byt
 const UNITS = (['TiB', 'GiB', 'MiB', 'KiB', 'bytes'] as const).map((value) => ({ value, label: value }));
 
 /** An empty text means no limit. */
-function limitOf(text: string, unit: number): number | null {
+function limitOf(field: string, text: string, unit: number): number | null {
   if (text.trim() === '') return null;
   if (!/^\d*\.?\d+$/.test(text.trim())) {
-    throw new Error(`"${text}" is not a valid limit. Give a number such as 10 or 1.5.`);
+    throw fieldError(field, `"${text}" is not a valid limit. Give a number such as 10 or 1.5.`);
   }
   return Math.round(Number(text) * unit);
 }
@@ -110,14 +112,19 @@ interface DialogProps {
 
 export function QuotaDialog({ holder, quota, children, onClose }: DialogProps) {
   const max = quota?.bytes_limit ?? null;
-  const [unit, setUnit] = useState(
-    UNITS.find(({ value }) => max !== null && max > 0 && max % UNIT_BYTES[value] === 0)?.value ?? 'GiB',
-  );
-  const [bytes, setBytes] = useState(max === null ? '' : String(max / UNIT_BYTES[unit]));
-  const [inodes, setInodes] = useState(String(quota?.inodes_limit ?? ''));
+  const unit = UNITS.find(({ value }) => max !== null && max > 0 && max % UNIT_BYTES[value] === 0)?.value ?? 'GiB';
+  const { form, field, changes } = useForm({
+    unit,
+    bytes: max === null ? '' : String(max / UNIT_BYTES[unit]),
+    inodes: String(quota?.inodes_limit ?? ''),
+  });
   const save = async () => {
     const owner = ownerOf(holder);
-    const limits = { bytes: limitOf(bytes, UNIT_BYTES[unit]), inodes: limitOf(inodes, 1) };
+    const hasNewSize = 'bytes' in changes || ('unit' in changes && form.bytes !== '');
+    const limits = {
+      ...((hasNewSize || quota?.state === 'partial') && { bytes: limitOf('bytes', form.bytes, UNIT_BYTES[form.unit]) }),
+      ...(('inodes' in changes || quota?.state === 'partial') && { inodes: limitOf('inodes', form.inodes, 1) }),
+    };
     if (owner === undefined) await control({ verb: 'quota-set', ...placeOf(holder), ...limits });
     else await control({ verb: 'quota-owner-set', ...owner, ...limits });
     toast('The quota is saved.');
@@ -131,8 +138,8 @@ export function QuotaDialog({ holder, quota, children, onClose }: DialogProps) {
     >
       {children}
       <div class="field-grid">
-        <TextField label="Size limit" placeholder="No limit" value={bytes} onChange={setBytes} />
-        <Select label="Unit" options={UNITS} value={unit} onChange={setUnit} />
+        <TextField label="Size limit" placeholder="No limit" {...field('bytes')} />
+        <Select label="Unit" options={UNITS} {...field('unit')} />
       </div>
       <TextField
         label="File limit"
@@ -140,21 +147,16 @@ export function QuotaDialog({ holder, quota, children, onClose }: DialogProps) {
         min={0}
         placeholder="No limit"
         hint="Directories and older versions count too."
-        value={inodes}
-        onChange={setInodes}
+        {...field('inodes')}
       />
     </FormDialog>
   );
 }
 
 export function QuotaCard({ kind, name }: { readonly kind: 'bucket' | 'user'; readonly name: string }) {
-  const usage = useLoad(() => control({ verb: 'quota-usage', after: '', kind, name }), [kind, name], QUOTA_REFRESH_MS);
+  const usage = useLoad(() => control({ verb: 'quota-usage', after: '', kind, name }), [kind, name]);
   const [editing, setEditing] = useState(false);
   const quota = usage.data?.items[0];
-  const close = () => {
-    setEditing(false);
-    usage.reload();
-  };
   return (
     <Card title="Quota" actions={quota !== undefined && <QuotaStateLabel quota={quota} />}>
       <Loaded load={usage}>
@@ -174,14 +176,12 @@ export function QuotaCard({ kind, name }: { readonly kind: 'bucket' | 'user'; re
               <Button onClick={() => setEditing(true)}>
                 {quota === undefined ? 'Set a quota' : 'Change the quota'}
               </Button>
-              {quota !== undefined && (
-                <Button onClick={() => void clearQuota({ kind, name }).then(usage.reload)}>Remove the quota</Button>
-              )}
+              {quota !== undefined && <Button onClick={() => clearQuota({ kind, name })}>Remove the quota</Button>}
             </div>
           </>
         )}
       </Loaded>
-      {editing && <QuotaDialog holder={{ kind, name }} quota={quota} onClose={close} />}
+      {editing && <QuotaDialog holder={{ kind, name }} quota={quota} onClose={() => setEditing(false)} />}
     </Card>
   );
 }

@@ -3,7 +3,7 @@ import type { Moment, Noncurrent, Rule } from '../../frontend/s3/lifecycle/confi
 import { formatBytes, plural } from '../ui/format.js';
 
 /** The fields of the form of a lifecycle rule. An empty field is an action that the rule does not have. */
-export interface RuleForm {
+interface RuleForm {
   readonly id: string;
   readonly prefix: string;
   readonly expireDays: string;

@@ -6,9 +6,10 @@ import { confirm, FormDialog } from '../ui/dialog.js';
 import { Select, TextArea, TextField } from '../ui/field.js';
 import { Notice } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
+import { useOverwriteCheck } from '../ui/overwriting.js';
 import { Card, Facts } from '../ui/page.js';
 import { usePoolStatus } from '../ui/pool-status.js';
-import { runWithToast, toast } from '../ui/toast.js';
+import { toast } from '../ui/toast.js';
 import { Permitted } from './permitted.js';
 import type { BucketProps } from './source.js';
 
@@ -47,7 +48,9 @@ function WebsiteDialog({
   const [index, setIndex] = useState(stored?.IndexDocument?.Suffix ?? 'index.html');
   const [error, setError] = useState(stored?.ErrorDocument?.Key ?? '');
   const [rules, setRules] = useState(stored?.RoutingRules ? JSON.stringify(stored.RoutingRules, null, 2) : '');
+  const checkUnchanged = useOverwriteCheck(stored);
   const save = async () => {
+    checkUnchanged(await source.website(name));
     const documents = { IndexDocument: { Suffix: index }, ErrorDocument: error === '' ? undefined : { Key: error } };
     await source.setWebsite(
       name,
@@ -128,20 +131,18 @@ function Configuration({ website }: { readonly website: Website }) {
 export function BucketWebsite({ source, name }: BucketProps) {
   const website = useLoad(() => source.website(name), [name]);
   const [editing, setEditing] = useState(false);
-  const refresh = () => {
-    setEditing(false);
-    website.reload();
-  };
-  const remove = async () => {
-    const message = 'The objects stay, and so does their access through the S3 API.';
-    if (!(await confirm({ title: 'Remove the website?', message, confirmLabel: 'Remove' }))) return;
-    await runWithToast(() => source.setWebsite(name, null), 'The website is removed.');
-    refresh();
-  };
+  const remove = () =>
+    confirm({
+      title: 'Remove the website?',
+      message: 'The objects stay, and so does their access through the S3 API.',
+      confirmLabel: 'Remove',
+      run: () => source.setWebsite(name, null),
+      done: 'The website is removed.',
+    });
   const actions = website.data !== undefined && (
     <>
       {website.data !== null && (
-        <Button icon="trash" label="Remove the website" onClick={() => void remove()}>
+        <Button icon="trash" label="Remove the website" onClick={remove}>
           Remove
         </Button>
       )}
@@ -164,7 +165,9 @@ export function BucketWebsite({ source, name }: BucketProps) {
           )
         }
       </Permitted>
-      {editing && <WebsiteDialog source={source} name={name} stored={website.data ?? null} onClose={refresh} />}
+      {editing && (
+        <WebsiteDialog source={source} name={name} stored={website.data ?? null} onClose={() => setEditing(false)} />
+      )}
     </Card>
   );
 }

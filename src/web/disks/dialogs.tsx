@@ -1,10 +1,10 @@
 /** The dialogs that add, replace and remove a disk. They send the same requests as `ostraka disk`. */
 import { useState } from 'preact/hooks';
 import type { DiskReport } from '../../admin/monitoring/api/status-report.js';
-import { ApiError } from '../api/client.js';
+import { ApiError, fieldError } from '../api/client.js';
 import { FormDialog } from '../ui/dialog.js';
 import { Checkbox, TextField } from '../ui/field.js';
-import { sentence } from '../ui/format.js';
+import { punctuated } from '../ui/format.js';
 import { Facts } from '../ui/page.js';
 import { toast } from '../ui/toast.js';
 import type { ControlRequest, AnswerOf } from '../../admin/operations.js';
@@ -19,13 +19,11 @@ interface Props {
 }
 
 /** A request that changes the pool's disks. */
-export type DiskRequest = ControlRequest<
-  'disk-add' | 'disk-drain' | 'disk-replace' | 'disk-remove' | 'offline' | 'online'
->;
+type DiskRequest = ControlRequest<'disk-add' | 'disk-drain' | 'disk-replace' | 'disk-remove' | 'offline' | 'online'>;
 
 export async function changeDisks<R extends DiskRequest>(request: R): Promise<AnswerOf<R['verb']>> {
   const answer = await diskControl(request);
-  if (answer.warnings.length > 0) toast(answer.warnings.map(sentence).join(' '), 'warning');
+  if (answer.warnings.length > 0) toast(answer.warnings.map(punctuated).join(' '), 'warning');
   return answer;
 }
 
@@ -34,7 +32,7 @@ function absolutePath(typed: string): string {
   // The daemon checks the address of a store.
   if (/^s3:\/\//i.test(typed.trim())) return typed.trim();
   if (!typed.trim().startsWith('/')) {
-    throw new ApiError('EINVAL', 'The directory must be an absolute path, such as /srv/disk7.', 400);
+    throw fieldError('directory', 'The directory must be an absolute path, such as /srv/disk7.');
   }
   const names: string[] = [];
   for (const name of typed.trim().split('/')) {
@@ -51,6 +49,7 @@ function DirectoryField(props: { readonly value: string; readonly onChange: (val
     <TextField
       {...props}
       label="Directory of the new disk"
+      name="directory"
       hint="An empty directory on the pool's machine, where the new disk is mounted, or s3://BUCKET/PREFIX?endpoint=URL."
       placeholder="/srv/disk7"
       mono
@@ -140,7 +139,14 @@ export function ReplaceDialog({ disk, onClose, onDone }: Props) {
       </p>
       <Identity disk={disk} />
       <DirectoryField value={directory} onChange={setDirectory} />
-      {refused && <Checkbox label="Force the replacement, even if files are lost" value={force} onChange={setForce} />}
+      {refused && (
+        <Checkbox
+          label="Force the replacement, even if files are lost"
+          option="--force"
+          value={force}
+          onChange={setForce}
+        />
+      )}
     </FormDialog>
   );
 }
@@ -172,6 +178,7 @@ export function RemoveDialog({ disk, onClose, onDone }: Props) {
       {disk.state === 'offline' && (
         <Checkbox
           label="Force the removal"
+          option="--force"
           hint="The disk is declared failed, and its data is rebuilt from the other disks. The pool refuses if that would lose files."
           value={force}
           onChange={setForce}

@@ -6,12 +6,12 @@ import { confirm } from '../ui/dialog.js';
 import { formatBytes, formatCount, sentence } from '../ui/format.js';
 import { Badge, Progress } from '../ui/indicators.js';
 import { Menu } from '../ui/menu.js';
-import { spaceTone, diskUsedShare, usePoolStatus } from '../ui/pool-status.js';
+import { spaceTone, diskUsedShare } from '../ui/pool-status.js';
 import { href } from '../ui/router.js';
 import { Table, type Column } from '../ui/table.js';
 import { runWithToast, toast } from '../ui/toast.js';
 import { diskTitle, DiskStateLabel, Smart } from './details.js';
-import { changeDisks, type DiskRequest } from './dialogs.js';
+import { changeDisks } from './dialogs.js';
 import { diskControl } from './host.js';
 
 /** Opens the dialog that replaces or removes a disk. */
@@ -83,22 +83,26 @@ const COLUMNS: readonly Column<DiskReport>[] = [
 ];
 
 function Actions({ disk, open }: { readonly disk: DiskReport; readonly open: OpenDiskDialog }) {
-  const { reload } = usePoolStatus();
   const { id, number, state, role } = disk;
-  const send = (request: DiskRequest, done: string) => runWithToast(() => changeDisks(request), done).then(reload);
-  const drain = async () => {
-    const message =
-      'The disk receives no new data, and its data is moved to the other disks. You can cancel this at any time.';
-    if (await confirm({ title: `Drain disk ${number}?`, message, confirmLabel: 'Drain disk', danger: false })) {
-      await send({ verb: 'disk-drain', disk: id, on: true }, `Disk ${number} is being drained.`);
-    }
-  };
-  const takeOffline = async () => {
-    const message = 'The pool stops using the disk, and is degraded until you bring the disk online again.';
-    if (await confirm({ title: `Take disk ${number} offline?`, message, confirmLabel: 'Take offline' })) {
-      await send({ verb: 'offline', disk: id }, `Disk ${number} is offline, and can be unmounted.`);
-    }
-  };
+  const drain = () =>
+    confirm({
+      title: `Drain disk ${number}?`,
+      message:
+        'The disk receives no new data, and its data is moved to the other disks. You can cancel this at any time.',
+      confirmLabel: 'Drain disk',
+      danger: false,
+      run: () => changeDisks({ verb: 'disk-drain', disk: id, on: true }),
+      done: `Disk ${number} is being drained.`,
+    });
+  const cancelDrain = () => changeDisks({ verb: 'disk-drain', disk: id, on: false });
+  const takeOffline = () =>
+    confirm({
+      title: `Take disk ${number} offline?`,
+      message: 'The pool stops using the disk, and is degraded until you bring the disk online again.',
+      confirmLabel: 'Take offline',
+      run: () => changeDisks({ verb: 'offline', disk: id }),
+      done: `Disk ${number} is offline, and can be unmounted.`,
+    });
   const bringOnline = async () => {
     const { present, reason } = (await diskControl({ verb: 'online', disk: id })).disk;
     if (present) toast(`Disk ${number} is online.`);
@@ -120,6 +124,11 @@ function Actions({ disk, open }: { readonly disk: DiskReport; readonly open: Ope
           Replace
         </Button>
       )}
+      {disk.is_drained === true && (
+        <Button small label={`Remove the drained disk ${number}`} onClick={() => open('remove', disk)}>
+          Remove
+        </Button>
+      )}
       <Menu
         label={`Actions for disk ${number}`}
         items={[
@@ -127,17 +136,17 @@ function Actions({ disk, open }: { readonly disk: DiskReport; readonly open: Ope
           role === 'data' &&
             disk.present &&
             state !== 'draining' &&
-            state !== 'failed' && { label: 'Drain…', icon: 'upload', onSelect: () => void drain() },
+            state !== 'failed' && { label: 'Drain…', icon: 'upload', onSelect: drain },
           state === 'draining' && {
             label: 'Cancel the drain',
             icon: 'close',
-            onSelect: () => void send({ verb: 'disk-drain', disk: id, on: false }, `Disk ${number} is in use again.`),
+            onSelect: () => void runWithToast(cancelDrain, `Disk ${number} is in use again.`),
           },
-          disk.present && !planned && { label: 'Take offline…', icon: 'pause', onSelect: () => void takeOffline() },
+          disk.present && !planned && { label: 'Take offline…', icon: 'pause', onSelect: takeOffline },
           planned && {
             label: 'Bring online',
             icon: 'play',
-            onSelect: () => void runWithToast(bringOnline).then(reload),
+            onSelect: () => void runWithToast(bringOnline),
           },
           {
             label: 'Remove…',

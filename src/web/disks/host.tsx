@@ -36,7 +36,7 @@ export function OnChosenHost({ children }: { readonly children: ComponentChildre
   const host = useStore(chosenHost);
   const ofPool = usePoolStatus();
   const load = async () => (host === '' ? undefined : diskControl({ verb: 'status' }));
-  const ofHost = useLoad(load, [host], host === '' ? undefined : STATUS_EVERY_MS);
+  const ofHost = useLoad(load, [host], STATUS_EVERY_MS);
   // The disks of a host that has gone must not stay on the screen as working.
   const data = ofHost.error === undefined ? ofHost.data : undefined;
   useEffect(() => () => chosenHost.set(''), []);

@@ -2,6 +2,7 @@
 import { useState } from 'preact/hooks';
 import type { JobReport } from '../../admin/monitoring/api/status-report.js';
 import type { JobAction } from '../../pool/jobs/jobs.js';
+import type { RebalanceResult } from '../../engine/durability/repair/rebalance.js';
 import type { ScrubResult } from '../../engine/durability/scrub/scrub.js';
 import type { CompactResult } from '../../engine/durability/space/compact.js';
 import type { DedupResult } from '../../engine/durability/space/dedup.js';
@@ -10,12 +11,12 @@ import { compactSentences } from '../../admin/monitoring/api/space-text.js';
 import { control } from '../api/client.js';
 import { controlAll } from '../api/partitions.js';
 import { isReportedJobActive, jobName, JobProgress } from '../overview/job-progress.js';
-import { OverviewMessage } from '../overview/message.js';
 import { Button } from '../ui/button.js';
 import { confirm } from '../ui/dialog.js';
 import { Checkbox } from '../ui/field.js';
-import { formatAgo, formatBytes, formatDuration, plural, sentence } from '../ui/format.js';
+import { formatAgo, formatBytes, formatDuration, plural, punctuated } from '../ui/format.js';
 import { Badge, type Tone } from '../ui/indicators.js';
+import { Message } from '../ui/message.js';
 import { usePoolStatus } from '../ui/pool-status.js';
 import { runWithToast } from '../ui/toast.js';
 import { chosenHost, diskControl } from './host.js';
@@ -75,6 +76,11 @@ function scrubFindings({ bytes, badRecords, missingRecords, repairedRecords }: S
   return `It read ${formatBytes(bytes)} and ${found}.`;
 }
 
+function rebalanceFindings({ even, movedBytes }: RebalanceResult): string {
+  const moved = movedBytes === 0 ? 'It moved nothing' : `It moved ${formatBytes(movedBytes)}`;
+  return `${moved}, and the disks are ${even ? 'about' : 'still not'} equally full.`;
+}
+
 function lastRun({
   kind,
   state,
@@ -86,32 +92,26 @@ function lastRun({
   if (startedAt === null || finishedAt === null) return undefined;
   const findings =
     kind === 'scrub' && state === 'done' && result !== null ? [scrubFindings(result as ScrubResult)] : [];
+  if (kind === 'rebalance' && result !== null) findings.push(rebalanceFindings(result as RebalanceResult));
   if (kind === 'dedup' && result !== null) findings.push(...dedupSentences(result as DedupResult));
   if (kind === 'compact' && result !== null) findings.push(...compactSentences(result as CompactResult));
   const ended = `The last run ended ${formatAgo(finishedAt)} and took ${formatDuration(Math.max(1, finishedAt - startedAt))}.`;
-  return [ended, ...findings, ...(message === null ? [] : [sentence(message)])].join(' ');
+  return [ended, ...findings, ...(message === null ? [] : [punctuated(message)])].join(' ');
 }
 
 function Controls({ job, afterCancel, pauses = false }: Kind & { readonly job: JobReport }) {
-  const { reload } = usePoolStatus();
   const [pending, setPending] = useState<JobAction | undefined>(undefined);
   const { kind } = job;
   const send = async (action: JobAction) => {
-    if (
-      action === 'cancel' &&
-      !(await confirm({ title: `Cancel the ${kind}?`, message: afterCancel, confirmLabel: `Stop the ${kind}` }))
-    ) {
-      return;
-    }
-    setPending(action);
     // The other buttons belong to the run that the page shows.
     const request = action === 'start' && chosenHost.value === '' ? controlAll : diskControl;
-    await runWithToast(
-      () => request({ verb: 'job', kind, action }),
-      action === 'start' ? `The ${kind} has started.` : undefined,
-    );
+    const run = () => request({ verb: 'job', kind, action });
+    if (action === 'cancel') {
+      return confirm({ title: `Cancel the ${kind}?`, message: afterCancel, confirmLabel: `Stop the ${kind}`, run });
+    }
+    setPending(action);
+    await runWithToast(run, action === 'start' ? `The ${kind} has started.` : undefined);
     setPending(undefined);
-    reload();
   };
   const button = (action: JobAction, icon: 'play' | 'pause' | 'close') => (
     <Button
@@ -137,11 +137,9 @@ function Controls({ job, afterCancel, pauses = false }: Kind & { readonly job: J
 }
 
 function DedupSetting({ readOnly }: { readonly readOnly: boolean }) {
-  const { data, reload } = usePoolStatus();
-  const set = async (enabled: boolean) => {
-    await runWithToast(() => control({ verb: 'dedup-set', enabled }), `Automatic dedup is ${enabled ? 'on' : 'off'}.`);
-    reload();
-  };
+  const { data } = usePoolStatus();
+  const set = (enabled: boolean) =>
+    runWithToast(() => control({ verb: 'dedup-set', enabled }), `Automatic dedup is ${enabled ? 'on' : 'off'}.`);
   return (
     <Checkbox
       label="Deduplicate new data when the pool is idle"
@@ -192,7 +190,7 @@ export function Jobs({ jobs, readOnly }: { readonly jobs: readonly JobReport[]; 
               {kind !== undefined && <p class="muted small">{kind.purpose}</p>}
               {last !== undefined && (
                 <p class="small break">
-                  <OverviewMessage text={last} />
+                  <Message text={last} />
                 </p>
               )}
               {job.kind === 'scrub' && <ScrubSchedule readOnly={readOnly} />}

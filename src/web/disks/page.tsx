@@ -2,13 +2,13 @@
 import { useEffect, useState } from 'preact/hooks';
 import type { DiskReport, StatusReport } from '../../admin/monitoring/api/status-report.js';
 import { survivalSentence } from '../../admin/monitoring/api/survival-text.js';
-import { OverviewMessage } from '../overview/message.js';
 import { Button } from '../ui/button.js';
 import { plural } from '../ui/format.js';
 import { Notice } from '../ui/indicators.js';
+import { Message } from '../ui/message.js';
 import { Card, Page, type PageProps } from '../ui/page.js';
 import { HEALTH, usePoolStatus } from '../ui/pool-status.js';
-import { href, navigate } from '../ui/router.js';
+import { href, navigate, useRouteFlag } from '../ui/router.js';
 import { Loaded } from '../ui/states.js';
 import { DetailsDialog } from './details.js';
 import { AddDiskDialog, RemoveDialog, ReplaceDialog } from './dialogs.js';
@@ -17,7 +17,10 @@ import './disks.css';
 import { diskControl, HostChoice, OnChosenHost } from './host.js';
 import { Jobs } from './jobs.js';
 
-type Open = { readonly kind: 'add' } | { readonly kind: 'replace' | 'remove'; readonly disk: DiskReport };
+interface Open {
+  readonly kind: 'replace' | 'remove';
+  readonly disk: DiskReport;
+}
 
 function summaryOf(status: StatusReport): string {
   const { disks } = status;
@@ -53,10 +56,8 @@ export function DisksPage(props: PageProps) {
 function Disks({ route }: PageProps) {
   const load = usePoolStatus();
   const [open, setOpen] = useState<Open | undefined>(undefined);
-  const close = () => {
-    setOpen(undefined);
-    load.reload();
-  };
+  const [isAdding, closeForm] = useRouteFlag('add');
+  const close = () => setOpen(undefined);
   const { data: status } = load;
   const removeAfterHeal = useRemovalAfterHeal(status);
   const readOnly = status === undefined || status.state === 'read-only';
@@ -70,9 +71,7 @@ function Disks({ route }: PageProps) {
           variant="primary"
           icon="plus"
           disabled={readOnly}
-          onClick={() => {
-            setOpen({ kind: 'add' });
-          }}
+          onClick={() => navigate(href(['disks'], { add: '' }))}
         >
           Add a disk
         </Button>
@@ -84,7 +83,7 @@ function Disks({ route }: PageProps) {
           <>
             {problems[0] !== undefined && (
               <Notice tone={HEALTH[health].tone}>
-                <OverviewMessage text={problems[0].message} />
+                <Message text={problems[0].message} />
               </Notice>
             )}
             {readOnly && <Notice>The disks cannot be changed while the pool is read-only.</Notice>}
@@ -106,7 +105,7 @@ function Disks({ route }: PageProps) {
           </>
         )}
       </Loaded>
-      {open?.kind === 'add' && <AddDiskDialog onClose={close} />}
+      {isAdding && <AddDiskDialog onClose={closeForm} />}
       {open?.kind === 'replace' && (
         <ReplaceDialog
           disk={status?.disks.find(({ id }) => id === open.disk.id) ?? open.disk}

@@ -11,8 +11,6 @@ import { toast } from '../ui/toast.js';
 import { diskControl } from './host.js';
 
 const SUGGESTED_DAYS = 30;
-/** The time of the next scrub changes when one ends. */
-const SCHEDULE_EVERY_MS = 10_000;
 
 function ScheduleDialog({ days, onClose }: { readonly days: number; readonly onClose: () => void }) {
   const [text, setText] = useState(String(days || SUGGESTED_DAYS));
@@ -25,6 +23,7 @@ function ScheduleDialog({ days, onClose }: { readonly days: number; readonly onC
       <p>A scrub finds damage while it can still be repaired. It reads all data, and the pool stays in use.</p>
       <TextField
         label="Days between scrubs"
+        name="days"
         type="number"
         min={0}
         required
@@ -38,7 +37,7 @@ function ScheduleDialog({ days, onClose }: { readonly days: number; readonly onC
 
 export function ScrubSchedule({ readOnly }: { readonly readOnly: boolean }) {
   const [isOpen, close] = useRouteFlag('schedule');
-  const { data, error } = useLoad(() => diskControl({ verb: 'scrub-schedule' }), [isOpen], SCHEDULE_EVERY_MS);
+  const { data, error } = useLoad(() => diskControl({ verb: 'scrub-schedule' }), [isOpen]);
   if (data === undefined) return error === undefined ? null : <p class="small">{errorText(error)}</p>;
   const { days, next_at: next } = data;
   const due = next === null || next * 1000 <= browserNowMs() ? 'now' : formatLocalTime(next);

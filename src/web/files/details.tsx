@@ -4,7 +4,7 @@ import { control } from '../api/client.js';
 import { errorText, formatBytes, formatCount, formatLocalTime, plural } from '../ui/format.js';
 import { Icon } from '../ui/icons.js';
 import { Badge, Notice } from '../ui/indicators.js';
-import { useLoad } from '../ui/load.js';
+import { ONCE, useLoad } from '../ui/load.js';
 import { Facts } from '../ui/page.js';
 import { diskLook, usePoolStatus } from '../ui/pool-status.js';
 import { Loaded } from '../ui/states.js';
@@ -40,7 +40,7 @@ async function placementOf(item: Item, signal: AbortSignal) {
 }
 
 function Disks({ item }: { readonly item: Item }) {
-  const load = useLoad((signal) => placementOf(item, signal), [item]);
+  const load = useLoad((signal) => placementOf(item, signal), [item.entry.ino, item.entry.size], ONCE);
   const members = usePoolStatus().data?.disks ?? [];
   const disk = ([number, { path, shards }]: [number, { path: string; shards: number }]) => {
     const member = members.find((each) => each.number === number);
@@ -82,7 +82,7 @@ function Disks({ item }: { readonly item: Item }) {
 }
 
 function Tags({ source, item }: ItemProps) {
-  const { data, error } = useLoad(() => source.tags(item), [item]);
+  const { data, error } = useLoad(() => source.tags(item), []);
   if (data === undefined || data.length === 0) {
     const placeholder = data === undefined ? 'Loading…' : 'None';
     return <span class="muted">{error !== undefined ? errorText(error) : placeholder}</span>;

@@ -15,7 +15,8 @@ import { itemPath, type ListedEntry, type FileSource, type Item, type FolderList
 interface EntryTableProps {
   readonly source: FileSource;
   readonly view: View;
-  readonly pages: readonly [FolderListing, ...FolderListing[]];
+  readonly folder: Item['folder'];
+  readonly entries: readonly ListedEntry[];
   readonly onAction: (action: FileDialogAction, item: Item) => void;
 }
 
@@ -36,16 +37,10 @@ export function zipChoice({ archiveUrl }: FileSource, view: View): MenuItem | fa
   };
 }
 
-/**
- * Returns the entries of all pages. A folder that fits on one page is sorted for people. A larger one stays in the
- * order in which its pages arrive.
- */
-export function joinEntryPages(pages: EntryTableProps['pages']): ListedEntry[] {
-  const entries = pages.flatMap((page) => page.entries);
+/** Returns the entries of all pages as people expect them: the folders first, and IMG_2 before IMG_10. */
+export function sortedEntries(pages: readonly Pick<FolderListing, 'entries'>[]): ListedEntry[] {
   const rank = ({ type }: ListedEntry) => Number(type !== 'directory');
-  return pages[0].next === undefined
-    ? entries.sort((a, b) => rank(a) - rank(b) || collator.compare(a.name, b.name))
-    : entries;
+  return pages.flatMap((page) => page.entries).sort((a, b) => rank(a) - rank(b) || collator.compare(a.name, b.name));
 }
 
 function sizeOf({ type, size }: ListedEntry): string | null {
@@ -94,7 +89,7 @@ export function factColumns<Row>(entryOf: (row: Row) => ListedEntry): Column<Row
   return [column('Size', sizeOf), column('Modified', timeOf)];
 }
 
-export function FileTable({ source, view, pages, onAction }: EntryTableProps) {
+export function FileTable({ source, view, folder, entries, onAction }: EntryTableProps) {
   const areBuckets = !source.isWholePool && view.path.length === 0;
   const nameCell = (item: Item) => {
     const { entry } = item;
@@ -157,7 +152,7 @@ export function FileTable({ source, view, pages, onAction }: EntryTableProps) {
       </>
     );
   };
-  const rows = joinEntryPages(pages).map((entry) => ({ view, folder: pages[0], entry }));
+  const rows = entries.map((entry) => ({ view, folder, entry }));
   const rowKey = ({ entry }: Item) => `${entry.type}/${entry.name}`;
   return (
     <div class="entries">

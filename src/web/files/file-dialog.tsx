@@ -33,7 +33,7 @@ export function listFileTabs({ isWholePool }: FileSource, { entry, folder }: Ite
 export function FileDialog(
   props: DialogProps & { readonly first: Tab; readonly onAction: (action: FileDialogAction) => void },
 ) {
-  const { source, item, onClose, onChanged, onAction } = props;
+  const { source, item, onClose, onAction } = props;
   const [tab, setTab] = useState(props.first);
   const tabs = listFileTabs(source, item).map((id) => ({ id, label: LABELS[id] }));
   const footer = (
@@ -55,10 +55,6 @@ export function FileDialog(
       )}
     </>
   );
-  const restored = () => {
-    onChanged();
-    onClose();
-  };
   return (
     <Dialog
       wide
@@ -69,8 +65,8 @@ export function FileDialog(
       {tabs.length > 1 && <Tabs label="About the file" tabs={tabs} current={tab} onSelect={setTab} />}
       {tab === 'preview' && <Preview source={source} item={item} />}
       {tab === 'details' && <Details source={source} item={item} />}
-      {tab === 'versions' && <Versions source={source} item={item} onRestored={restored} />}
-      {tab === 'history' && <History path={itemPath(item)} onChanged={onChanged} />}
+      {tab === 'versions' && <Versions source={source} item={item} onRestored={onClose} />}
+      {tab === 'history' && <History path={itemPath(item)} />}
     </Dialog>
   );
 }

@@ -1,30 +1,34 @@
 /** Shows one folder: its path, the ways to look at it, its entries, and the dialogs that these open. */
 import type { ComponentChildren } from 'preact';
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
+import { hasCode } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { Checkbox, TextField } from '../ui/field.js';
 import { errorText, formatCount } from '../ui/format.js';
-import { useStore } from '../ui/load.js';
 import { Card } from '../ui/page.js';
 import { navigate } from '../ui/router.js';
 import { Empty, ErrorState, Loading } from '../ui/states.js';
-import { DeleteFileDialog, RestoreFileDialog } from './change-dialogs.js';
-import { FileTable, viewLink } from './entry-table.js';
+import { DeleteFileDialog } from './change-dialogs.js';
+import { FileTable, sortedEntries, viewLink } from './entry-table.js';
 import { FileDialog, type FileDialogAction } from './file-dialog.js';
 import { MoveDialog, RenameDialog } from './move-dialogs.js';
 import { shownName, type BrowserPath } from './names.js';
 import { usePages } from './pages.js';
+import { ROWS_STEP, usePlace } from './place.js';
+import { RestoreFileDialog } from './restore-dialogs.js';
 import { ShareDialog } from './share-dialog.js';
-import { hasCode, type FileSource, type Item, type View } from './source.js';
-import { uploadRounds } from './upload-queue.js';
+import { type FileSource, type Item, type View } from './source.js';
+
+/** The pages of 500 entries that are fetched and sorted at a time. */
+const SORTED_PAGES = 40;
+/** More rows at once would freeze the page for seconds. */
+const ALL_ROWS_MAX = 5000;
 
 interface FolderProps {
   readonly source: FileSource;
   readonly view: View;
   /** The name of the top folder. */
   readonly top: string;
-  /** Changes when the page has changed the folder. */
-  readonly round: number;
   readonly snapshotSelector: ComponentChildren;
   readonly onGoTo: () => void;
 }
@@ -60,24 +64,6 @@ export function Breadcrumbs({ top, path, linkTo }: BreadcrumbsProps) {
         ))}
       </ol>
     </nav>
-  );
-}
-
-interface MoreEntriesProps {
-  readonly count: number;
-  readonly isBusy: boolean;
-  readonly onMore: () => void;
-}
-
-/** Says how many entries are shown, with a button that loads more. */
-export function MoreEntries({ count, isBusy, onMore }: MoreEntriesProps) {
-  return (
-    <div class="folder-more">
-      <span class="muted small">These are the first {formatCount(count)}.</span>
-      <Button busy={isBusy} onClick={onMore}>
-        Show more
-      </Button>
-    </div>
   );
 }
 
@@ -119,7 +105,7 @@ function Nothing({ source, view, prefix }: Pick<FolderProps, 'source' | 'view'> 
   if (!source.isWholePool && view.path.length === 0) {
     return (
       <Empty icon="bucket" title="You have no buckets">
-        If you may use a bucket of another user, go to its path.
+        If a bucket's own policy admits you, go to its path.
       </Empty>
     );
   }
@@ -130,23 +116,21 @@ function Nothing({ source, view, prefix }: Pick<FolderProps, 'source' | 'view'> 
   );
 }
 
-export function Folder({ source, view, top, round, snapshotSelector, onGoTo }: FolderProps) {
+export function Folder({ source, view, top, snapshotSelector, onGoTo }: FolderProps) {
   const [prefix, setPrefix] = useState('');
   const [open, setOpen] = useState<{ readonly action: FileDialogAction; readonly item: Item } | undefined>(undefined);
   const { load, more, isBusy } = usePages(
     (after, signal) => source.list(view, { prefix, after }, signal),
     ({ next }) => next,
     [prefix, view.snapshot, view.deleted],
+    { step: SORTED_PAGES },
   );
-  const changes = round + useStore(uploadRounds);
-  const firstChanges = useRef(changes);
-  useEffect(() => {
-    if (changes !== firstChanges.current) load.reload();
-  }, [changes]);
   // The checkbox must stay, and keep the focus, while the listing that it asked for is loading.
   const isVersioned = useRef(false);
   if (load.data !== undefined) isVersioned.current = load.data[0].bucket?.versioned === true;
-  const count = load.data?.reduce((sum, { entries }) => sum + entries.length, 0) ?? 0;
+  const entries = useMemo(() => sortedEntries(load.data ?? []), [load.data]);
+  const count = entries.length;
+  const [rows, setRows] = usePlace(viewLink(view, view.path), count > 0);
   // Each poll of the pool's status renders the page, which must not include thousands of rows.
   const table = useMemo(
     () =>
@@ -154,23 +138,28 @@ export function Folder({ source, view, top, round, snapshotSelector, onGoTo }: F
         <FileTable
           source={source}
           view={view}
-          pages={load.data}
+          folder={load.data[0]}
+          entries={entries.slice(0, rows)}
           onAction={(action, item) => setOpen({ action, item })}
         />
       ),
-    [load.data],
+    [entries, rows],
   );
   // The folders above may be outside the bucket, where no deleted files can be listed.
   const linkAbove = (path: BrowserPath) => viewLink({ ...view, deleted: false }, path);
-  const dialog = open && { source, item: open.item, onClose: () => setOpen(undefined), onChanged: load.reload };
   const renderDialog = () => {
-    if (open === undefined || dialog === undefined) return null;
+    if (open === undefined) return null;
+    const dialog = { source, item: open.item, onClose: () => setOpen(undefined) };
     if (open.action === 'delete') return <DeleteFileDialog {...dialog} />;
     if (open.action === 'restore') return <RestoreFileDialog {...dialog} />;
     if (open.action === 'rename') return <RenameDialog {...dialog} />;
     if (open.action === 'move') return <MoveDialog {...dialog} />;
     if (open.action === 'share') return <ShareDialog {...dialog} />;
-    return <FileDialog {...dialog} first={open.action} onAction={(action) => setOpen({ ...open, action })} />;
+    // The other dialogs act only on the very file that the user has chosen.
+    const { name, type } = open.item.entry;
+    const entry = entries.find((each) => each.name === name && each.type === type) ?? open.item.entry;
+    const item = { ...open.item, entry };
+    return <FileDialog {...dialog} item={item} first={open.action} onAction={(action) => setOpen({ item, action })} />;
   };
   return (
     <Card flush>
@@ -202,7 +191,26 @@ export function Folder({ source, view, top, round, snapshotSelector, onGoTo }: F
         <Nothing source={source} view={view} prefix={prefix} />
       )}
       {count > 0 && table}
-      {load.data !== undefined && more !== undefined && <MoreEntries count={count} isBusy={isBusy} onMore={more} />}
+      {count > rows && (
+        <div class="folder-more">
+          <span class="muted small">
+            These are the first {formatCount(rows)} of {more && 'over '}
+            {formatCount(count)}.
+          </span>
+          <Button onClick={() => setRows(rows + ROWS_STEP)}>Show more</Button>
+          {count <= rows + ALL_ROWS_MAX && <Button onClick={() => setRows(count + ROWS_STEP)}>Show all</Button>}
+        </div>
+      )}
+      {more !== undefined && (
+        <div class="folder-more">
+          <span class="muted small">
+            Only {formatCount(count)} entries are loaded and sorted. Use the filter to find the others.
+          </span>
+          <Button busy={isBusy} onClick={more}>
+            Load more
+          </Button>
+        </div>
+      )}
       {renderDialog()}
     </Card>
   );

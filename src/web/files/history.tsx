@@ -8,9 +8,9 @@ import { Badge } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
 import { Loaded } from '../ui/states.js';
 import { Table, type Column } from '../ui/table.js';
-import { RestoreFileDialog } from './change-dialogs.js';
 import { exactPath, type BrowserPath } from './names.js';
 import { poolSource } from './pool-source.js';
+import { RestoreFileDialog } from './restore-dialogs.js';
 import type { Item } from './source.js';
 
 const COLUMNS: readonly Column<FileVersionReport>[] = [
@@ -27,7 +27,7 @@ const COLUMNS: readonly Column<FileVersionReport>[] = [
     header: 'Snapshot',
     cell: ({ last, snapshots }) => (
       <span class="break">
-        {last?.name ?? 'None yet'}
+        {last?.name ?? 'None has it under this name'}
         {snapshots > 1 && <span class="muted"> and {plural(snapshots - 1, 'older one')}</span>}
       </span>
     ),
@@ -35,7 +35,7 @@ const COLUMNS: readonly Column<FileVersionReport>[] = [
   { header: 'Size', align: 'right', cell: ({ type, size }) => (type === 'file' ? formatBytes(size) : type) },
 ];
 
-export function History({ path, onChanged }: { readonly path: BrowserPath; readonly onChanged: () => void }) {
+export function History({ path }: { readonly path: BrowserPath }) {
   const [restored, setRestored] = useState<Item | undefined>(undefined);
   const load = useLoad(
     (signal) => readHistory({ verb: 'snapshot-versions', ...exactPath(path) }, signal),
@@ -65,11 +65,6 @@ export function History({ path, onChanged }: { readonly path: BrowserPath; reado
       )}
     </>
   );
-  const closeRestore = () => {
-    setRestored(undefined);
-    load.reload();
-    onChanged();
-  };
   return (
     <>
       <Loaded load={load}>
@@ -83,7 +78,10 @@ export function History({ path, onChanged }: { readonly path: BrowserPath; reado
           />
         )}
       </Loaded>
-      {restored !== undefined && <RestoreFileDialog item={restored} onClose={closeRestore} />}
+      {load.data?.items.every(({ last }) => last === null) === true && (
+        <p class="muted small">If the file was renamed or moved, search for its former name.</p>
+      )}
+      {restored !== undefined && <RestoreFileDialog item={restored} onClose={() => setRestored(undefined)} />}
     </>
   );
 }

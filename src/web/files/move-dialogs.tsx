@@ -1,5 +1,6 @@
 /** The dialogs that rename a file or a folder, and move it to another folder. */
 import { useState } from 'preact/hooks';
+import { fieldError, hasCode } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { FormDialog } from '../ui/dialog.js';
 import { TextField } from '../ui/field.js';
@@ -7,27 +8,28 @@ import { errorText } from '../ui/format.js';
 import { Loaded } from '../ui/states.js';
 import { toast } from '../ui/toast.js';
 import { checkTypedName } from './change-dialogs.js';
+import { sortedEntries } from './entry-table.js';
 import type { DialogProps } from './preview.js';
 import { shownName, type BrowserPath } from './names.js';
 import { usePages } from './pages.js';
-import { hasCode, itemPath } from './source.js';
+import { itemPath } from './source.js';
+import { followRename } from './upload-queue.js';
 
 const shownPath = (path: BrowserPath): string => `/${path.map(shownName).join('/')}`;
 
-async function rename({ source, item, onChanged }: DialogProps, to: BrowserPath, done: string): Promise<void> {
+async function rename({ source, item }: DialogProps, to: BrowserPath, done: string): Promise<void> {
   try {
     await source.rename?.(item, to);
+    followRename(itemPath(item), to);
     toast(done);
   } catch (error) {
     if (hasCode(error, 'EEXIST')) {
-      throw new Error(`${shownPath(to)} exists already. Nothing was changed.`, { cause: error });
+      throw fieldError('name', `${shownPath(to)} exists already. Nothing was changed.`);
     }
     if (hasCode(error, 'EXDEV')) {
       throw new Error(`${errorText(error)} Use "mv" on the mount, which copies it instead.`, { cause: error });
     }
     throw error;
-  } finally {
-    onChanged();
   }
 }
 
@@ -45,7 +47,7 @@ export function RenameDialog(props: DialogProps) {
       onSubmit={submit}
       onClose={props.onClose}
     >
-      <TextField label="New name" required value={name} onChange={setName} />
+      <TextField label="New name" name="name" required value={name} onChange={setName} />
     </FormDialog>
   );
 }
@@ -58,10 +60,11 @@ export function MoveDialog(props: DialogProps) {
     (after, signal) => source.list({ path, snapshot: undefined, deleted: false }, { prefix: '', after }, signal),
     ({ next }) => next,
     [path],
+    { step: 10 },
   );
   const isSame = (a: BrowserPath, b: BrowserPath) => a.join('/') === b.join('/');
-  const folders = (load.data ?? []).flatMap(({ entries }) =>
-    entries.filter((each) => each.type === 'directory' && !isSame([...path, each.name], itemPath(item))),
+  const folders = sortedEntries(load.data ?? []).filter(
+    (each) => each.type === 'directory' && !isSame([...path, each.name], itemPath(item)),
   );
   const leavesBucket = load.data !== undefined && load.data[0].bucket?.name !== item.folder.bucket?.name;
   return (

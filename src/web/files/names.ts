@@ -39,6 +39,13 @@ function unescapeCharacter(escaped: string): string {
   }
 }
 
+/** Converts a name that has one character for each byte. */
+export function nameOfBytes(bytes: string): string {
+  return bytes
+    .replace(/[%\x80-\xff]/g, (byte) => `%${byte.charCodeAt(0).toString(16)}`)
+    .replace(ESCAPED, unescapeCharacter);
+}
+
 /** Returns the link to a folder. The router's own functions cannot carry a name that is not UTF-8. */
 export function folderLink(path: BrowserPath, query: Readonly<Record<string, string | undefined>> = {}): string {
   const given = Object.entries(query).flatMap(([name, value]) =>
@@ -79,4 +86,10 @@ const KINDS: readonly (readonly [FileKind, RegExp])[] = [
 
 export function guessFileKind(name: string): FileKind {
   return KINDS.find(([, pattern]) => pattern.test(name))?.[0] ?? 'file';
+}
+
+/** Returns the paths of a restore. Only names that are not UTF-8 are escaped, so that the audit log shows the others. */
+export function requestPaths(path: BrowserPath, to: BrowserPath) {
+  const isText = !/\p{Cs}/u.test([...path, ...to].join('/'));
+  return isText ? { path, to } : { path: path.map(escapeName), to: to.map(escapeName), escaped: true };
 }

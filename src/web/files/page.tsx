@@ -13,7 +13,7 @@ import { Notice } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
 import { Menu } from '../ui/menu.js';
 import { Page, type PageProps } from '../ui/page.js';
-import { usePoolStatus } from '../ui/pool-status.js';
+import { usePoolPath } from '../ui/pool-status.js';
 import { navigate } from '../ui/router.js';
 import { runWithToast, toast } from '../ui/toast.js';
 import { checkTypedName, NameDialog, SNAPSHOT_DIALOG } from './change-dialogs.js';
@@ -87,10 +87,8 @@ export function FilesPage({ session, route }: PageProps) {
   };
   const searched = (isOperator && route.query.get('find')) || undefined;
   const [dialog, setDialog] = useState<keyof typeof DIALOGS | undefined>(undefined);
-  const [round, setRound] = useState(0);
-  const { data: status } = usePoolStatus();
-  const snapshotCount = status?.snapshots?.count;
-  const snapshots = useLoad(() => (isOperator ? listSnapshots(false) : Promise.resolve([])), [round, snapshotCount]);
+  const poolPath = usePoolPath();
+  const snapshots = useLoad(() => (isOperator ? listSnapshots(false) : Promise.resolve([])), []);
   const lacking = gapsText(snapshots.data?.find(({ name }) => name === snapshot));
   const canAdd = snapshot === undefined && searched === undefined && (isOperator || view.path.length > 0);
   const upload = (files: Chosen[] | Promise<Chosen[]>) =>
@@ -98,7 +96,7 @@ export function FilesPage({ session, route }: PageProps) {
   const isDragging = useDrop(canAdd ? upload : undefined);
   const top = isOperator ? partitionName(session.pool, session.cluster ? chosenPartition : 0) : 'Buckets';
   const submit = async (text: string) => {
-    if (dialog === 'path') return navigate(folderLink(text.split('/').filter(Boolean), { snapshot }));
+    if (dialog === 'path') return navigate(folderLink(poolPath(text).split('/').filter(Boolean), { snapshot }));
     if (dialog === 'search') return navigate(folderLink(view.path, { find: text }));
     if (dialog === 'folder') {
       await source.makeFolder([...view.path, checkTypedName(text)]);
@@ -107,7 +105,6 @@ export function FilesPage({ session, route }: PageProps) {
         `The snapshot "${(await controlAll({ verb: 'snapshot-create', name: text || undefined })).name}" was taken.`,
       );
     }
-    setRound(round + 1);
   };
   const actions = (
     <>
@@ -150,7 +147,6 @@ export function FilesPage({ session, route }: PageProps) {
           source={source}
           view={view}
           top={top}
-          round={round}
           snapshotSelector={<SnapshotSelector view={view} snapshots={snapshots.data ?? []} />}
           onGoTo={() => setDialog('path')}
         />

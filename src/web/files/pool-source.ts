@@ -115,7 +115,7 @@ export const poolSource: FileSource = {
     return {
       partBytes: PART_BYTES,
       send: (offset, body, signal) => call('PUT', 'upload', { id, offset }, { body, signal }),
-      finish: () => call('POST', 'finish', { id }),
+      finish: (final, within) => call('POST', 'finish', { id, path: escapePath(final), within: escapePath(within) }),
       cancel: () => call('DELETE', 'upload', { id }),
     };
   },

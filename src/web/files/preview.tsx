@@ -1,7 +1,7 @@
 /** Shows the content of a file. Nothing in it can run: an SVG is an image, and HTML is text. */
 import { useState } from 'preact/hooks';
 import { formatBytes } from '../ui/format.js';
-import { useLoad } from '../ui/load.js';
+import { ONCE, useLoad } from '../ui/load.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { guessFileKind, shownName } from './names.js';
 import type { FileSource, Item } from './source.js';
@@ -14,8 +14,6 @@ const IMAGE_BYTES_MAX = 64 * 1024 * 1024;
 /** The properties of a dialog that acts on one entry. */
 export interface DialogProps extends ItemProps {
   readonly onClose: () => void;
-  /** Is called when the folder's contents may have changed. */
-  readonly onChanged: () => void;
 }
 
 /** The properties of a component that shows one entry. */
@@ -35,7 +33,8 @@ function NoPreview({ children }: { readonly children: string }) {
 function TextPreview({ source, item }: ItemProps) {
   const load = useLoad(
     async (signal) => new TextDecoder().decode(await source.head(item, TEXT_BYTES_MAX, signal), { stream: true }),
-    [item],
+    [item.entry.ino, item.entry.size, item.entry.modified_at],
+    ONCE,
   );
   return (
     <Loaded load={load}>

@@ -1,8 +1,7 @@
 /** A user's files: the buckets and objects that the user's policies allow, through the S3 gateway. */
-import { ApiError, s3, s3Url, s3Xml, shareAsUser } from '../api/client.js';
+import { ApiError, hasCode, s3, s3Url, s3Xml, shareAsUser } from '../api/client.js';
 import type { BrowserPath } from './names.js';
 import {
-  hasCode,
   itemObjectAddress,
   VERSIONS_PAGE,
   type ListedEntry,
@@ -12,8 +11,8 @@ import {
   type Version,
 } from './source.js';
 
-/** The entries of a page fill several screens. */
-const PAGE_ENTRIES = 100;
+/** The page fetches many of these before it sorts them. */
+const PAGE_ENTRIES = 500;
 /** A larger file is sent in parts of at least this size. */
 const PART_BYTES = 8 * 1024 * 1024;
 /** The limit of S3. */
@@ -80,7 +79,7 @@ function entriesOf(answer: Document, prefix: string): ListedEntry[] {
         ? { ...common, deleted: true }
         : { ...common, size: Number(text(each, 'Size')) };
     });
-  return [...folders, ...files].sort((a, b) => (a.name < b.name ? -1 : 1));
+  return [...folders, ...files];
 }
 
 /** Runs a request that must not replace an object unless `overwrite` is set. */

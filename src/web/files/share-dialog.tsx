@@ -39,30 +39,28 @@ export function ShareDialog({ source, item, onClose }: DialogProps) {
       </Dialog>
     );
   }
-  // The form closes itself after a success, which here only makes way for the link.
-  let created: ShareReport | undefined;
   const options = { user: user.trim() || undefined, endpoint: endpoint.trim() || undefined };
-  const create = async () => (created = await source.share(item, Number(seconds), options));
+  const create = async () => {
+    setLink(await source.share(item, Number(seconds), options));
+    return false;
+  };
   return (
-    <FormDialog
-      title={title}
-      submitLabel="Create the link"
-      onSubmit={create}
-      onClose={() => (created ? setLink(created) : onClose())}
-    >
+    <FormDialog title={title} submitLabel="Create the link" onSubmit={create} onClose={onClose}>
       <p class="muted">The link leads to the pool's S3 server, and needs no sign-in.</p>
       <Select label="Valid for" options={LIFETIMES} value={seconds} onChange={setSeconds} />
       {source.isWholePool && (
         <>
-          {' '}
           <TextField
             label="Sign as user"
+            option="--user"
             hint="By default, a key of the bucket's owner signs the link."
             value={user}
             onChange={setUser}
           />
           <TextField
             label="Endpoint"
+            name="endpoint"
+            option="--endpoint"
             hint="The address of a proxy, if others reach the S3 server through one."
             placeholder="https://s3.example.com"
             value={endpoint}

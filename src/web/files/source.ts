@@ -29,7 +29,8 @@ export interface Item {
 export interface UploadTransfer {
   readonly partBytes: number;
   send(offset: number, part: Blob, signal: AbortSignal): Promise<void>;
-  finish(): Promise<void>;
+  /** It may be repeated. @param within the folder that must still exist */
+  finish(path: BrowserPath, within: BrowserPath): Promise<void>;
   cancel(): Promise<void>;
 }
 
@@ -90,9 +91,4 @@ export function itemObjectAddress({ folder: { bucket }, entry }: Item): {
     throw new ApiError('EINVAL', 'No S3 key leads to this file.', 400);
   }
   return { bucket: bucket.name, key: bucket.prefix + entry.name };
-}
-
-/** Returns true if an error is an `ApiError` with one of these codes. */
-export function hasCode(error: unknown, ...codes: string[]): boolean {
-  return error instanceof ApiError && codes.includes(error.code);
 }

@@ -2,11 +2,11 @@
  * Sends the chosen files, a few at a time. The queue outlives the page, so uploads continue while the user looks at
  * another one.
  */
-import { ApiError } from '../api/client.js';
+import { ApiError, hasCode } from '../api/client.js';
 import { after } from '../ui/clock.js';
-import { ObservableValue } from '../ui/load.js';
+import { announceChange, ObservableValue } from '../ui/load.js';
 import type { BrowserPath } from './names.js';
-import { hasCode, type FileSource, type UploadTransfer } from './source.js';
+import { type FileSource, type UploadTransfer } from './source.js';
 
 /** A browser opens six connections to a server. The others stay free for browsing. */
 const RUNNING_MAX = 3;
@@ -20,7 +20,9 @@ const ANNOUNCE_MS = 300;
 export interface QueuedUpload {
   readonly id: number;
   readonly source: FileSource;
-  readonly path: BrowserPath;
+  path: BrowserPath;
+  /** The number of names at the end of the path that the upload may create. */
+  readonly newNames: number;
   /** An empty folder has none. */
   readonly file: File | undefined;
   state: 'waiting' | 'running' | 'retrying' | 'conflict' | 'failed' | 'done';
@@ -37,8 +39,6 @@ export interface QueuedUpload {
 
 /** The queue of uploads. */
 export const uploads = new ObservableValue<readonly QueuedUpload[]>([]);
-/** Counts up soon after an upload has changed a folder. */
-export const uploadRounds = new ObservableValue(0);
 
 let lastId = 0;
 let running = 0;
@@ -61,7 +61,7 @@ function announce(): void {
   isAnnouncing = true;
   after(ANNOUNCE_MS, () => {
     isAnnouncing = false;
-    uploadRounds.set(uploadRounds.value + 1);
+    announceChange();
   });
 }
 
@@ -97,7 +97,7 @@ async function send(upload: QueuedUpload, file: File, signal: AbortSignal): Prom
     update(upload, { state: 'running', sentBytes: offset + part.size });
   }
   signal.throwIfAborted();
-  await transfer.finish();
+  await withRetries(upload, signal, () => transfer.finish(upload.path, upload.path.slice(0, -upload.newNames)));
 }
 
 /** If the request fails, the upload expires or the bucket's lifecycle rules remove it. */
@@ -153,9 +153,23 @@ export function enqueue(
   const fresh = { source, state: 'waiting', sentBytes: 0, overwrite: false } as const;
   uploads.set([
     ...kept,
-    ...files.map(({ path, file }) => ({ ...fresh, id: ++lastId, path: [...folder, ...path], file })),
+    ...files.map(({ path, file }) => ({
+      ...fresh,
+      id: ++lastId,
+      path: [...folder, ...path],
+      newNames: path.length,
+      file,
+    })),
   ]);
   startWaiting();
+}
+
+/** Sends the uploads into a folder that the user has renamed or moved to its new place. */
+export function followRename(from: BrowserPath, to: BrowserPath): void {
+  for (const upload of uploads.value) {
+    const isInside = upload.path.length > from.length && from.every((name, depth) => upload.path[depth] === name);
+    if (isInside) upload.path = [...to, ...upload.path.slice(from.length)];
+  }
 }
 
 /** Tries failed uploads again. One that has met an existing file now replaces it. */

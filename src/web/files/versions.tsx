@@ -1,9 +1,9 @@
 /** Lists the versions of a file, and restores one. */
-import { useState } from 'preact/hooks';
 import { Button } from '../ui/button.js';
 import { confirm } from '../ui/dialog.js';
-import { errorText, formatBytes, formatLocalTime } from '../ui/format.js';
-import { Badge, Notice } from '../ui/indicators.js';
+import { formatBytes, formatLocalTime } from '../ui/format.js';
+import { Badge } from '../ui/indicators.js';
+import { ONCE } from '../ui/load.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { Table, type Column } from '../ui/table.js';
 import { toast } from '../ui/toast.js';
@@ -28,26 +28,32 @@ const COLUMNS: readonly Column<Version>[] = [
 ];
 
 export function Versions({ source, item, onRestored }: ItemProps & { readonly onRestored: () => void }) {
-  const [failure, setFailure] = useState<string | undefined>(undefined);
   const nextOf = (page: readonly Version[]) => (page.length < VERSIONS_PAGE ? undefined : page.at(-1)?.id);
-  const { load, more, isBusy } = usePages((after) => source.versions(item, after), nextOf, [item]);
+  // The audit log records each listing, so the versions follow only a change of the file.
+  const { load, more, isBusy } = usePages(
+    (after) => source.versions(item, after),
+    nextOf,
+    [item.entry.ino, item.entry.modified_at],
+    { everyMs: ONCE },
+  );
   const name = shownName(item.entry.name);
-  const restore = async ({ id, modified_at: modified }: Version) => {
-    const message = `A copy of the version of ${formatLocalTime(modified)} becomes the current content of "${name}". What it replaces is kept.`;
-    if (!(await confirm({ title: 'Restore this version?', message, confirmLabel: 'Restore', danger: false }))) return;
-    const details = undoSentences(await source.restoreVersion(item, id));
-    toast([`"${name}" was restored.`, ...details].join(' '), 'good', details.length > 0);
-    onRestored();
-  };
+  const restore = ({ id, modified_at: modified }: Version) =>
+    confirm({
+      title: 'Restore this version?',
+      message: `A copy of the version of ${formatLocalTime(modified)} becomes the current content of "${name}". What it replaces is kept.`,
+      confirmLabel: 'Restore',
+      danger: false,
+      async run() {
+        const details = undoSentences(await source.restoreVersion(item, id));
+        toast([`"${name}" was restored.`, ...details].join(' '), 'good', details.length > 0);
+        onRestored();
+      },
+    });
   const actions = (version: Version) =>
     !version.delete_marker && (
       <>
         {!version.latest && (
-          <Button
-            small
-            icon="history"
-            onClick={() => void restore(version).catch((error: unknown) => setFailure(errorText(error)))}
-          >
+          <Button small icon="history" onClick={() => restore(version)}>
             Restore
           </Button>
         )}
@@ -64,7 +70,6 @@ export function Versions({ source, item, onRestored }: ItemProps & { readonly on
   const empty = <Empty icon="history" title="This file has no versions" />;
   return (
     <>
-      {failure !== undefined && <Notice tone="danger">{failure}</Notice>}
       <Loaded load={load}>
         {(pages) => (
           <Table

@@ -2,7 +2,10 @@
 import { copiedText, progressText, runsText, transferText } from '../../admin/monitoring/api/copies-text.js';
 import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
 import type { BackupReport, MirrorReport } from '../../copies/backup/common/backup-report.js';
-import { damageText, isAtRisk } from '../../copies/backup/common/damage-text.js';
+import { awaitsRestore, damageText, isAtRisk } from '../../copies/backup/common/damage-text.js';
+import { control } from '../api/client.js';
+import { Button } from '../ui/button.js';
+import { confirm } from '../ui/dialog.js';
 import { formatAgo, formatBytes, formatLocalTime, sentence } from '../ui/format.js';
 import { Badge, Progress, type Tone } from '../ui/indicators.js';
 import { Card } from '../ui/page.js';
@@ -25,6 +28,7 @@ function lookOf(backup: BackupReport): [Tone, string] {
   if (backup.vanished_points) return ['danger', 'Points lost'];
   if (isAtRisk(backup)) return ['danger', 'At risk'];
   if (backup.mass_change) return ['warning', 'Most files changed'];
+  if (awaitsRestore(backup)) return ['info', 'Waits for a restore'];
   if (overdue) return ['danger', 'Overdue'];
   if (running !== null) return ['info', 'Running'];
   if (failure !== null) return ['warning', 'Failed'];
@@ -42,12 +46,12 @@ function BackupState({ backup }: { readonly backup: BackupReport }) {
       </Badge>
       {running !== null && <Progress label={`Progress of backup ${name}`} value={running.fraction} />}
       {running !== null && <p class="muted small">{sentence(`it is ${progressText(running)}`)}</p>}
-      {failure !== null && (
+      {failure !== null && !awaitsRestore(backup) && (
         <p class="muted small break">{sentence(`The last run failed ${formatAgo(failure.at)}: ${failure.message}`)}</p>
       )}
       {!!backup.damage && <p class="muted small break">{sentence(damageText(backup.damage))}</p>}
       {!!backup.risks?.length && (
-        <p class="muted small break">{backup.risks.map(({ message }) => message).join(' ')}</p>
+        <p class="muted small break">{sentence(backup.risks.map(({ message }) => message).join(' '))}</p>
       )}
     </div>
   );
@@ -109,7 +113,28 @@ const MIRROR_COLUMNS: readonly Column<MirrorReport>[] = [
   { header: 'State', cell: (mirror) => <MirrorState mirror={mirror} /> },
 ];
 
+const RESTORE_COLUMNS: readonly Column<MirrorReport>[] = [
+  { header: 'Restore into', cell: ({ path }) => <strong class="break">{path}</strong> },
+];
+
+function DiscardButton({ path }: MirrorReport) {
+  const discard = () =>
+    confirm({
+      title: 'Discard the unfinished restore?',
+      message: `What has arrived for ${path} is deleted. The backup and the pool's files stay as they are.`,
+      confirmLabel: 'Discard',
+      run: () => control({ verb: 'receive-abort', into: path }),
+    });
+  return (
+    <Button small label={`Discard the restore into ${path}`} onClick={discard}>
+      Discard
+    </Button>
+  );
+}
+
 export function Copies({ status: { backups, replicas } }: { readonly status: StatusReport }) {
+  const mirrors = replicas?.filter((each) => each.is_restore !== true) ?? [];
+  const restores = replicas?.filter((each) => each.is_restore === true) ?? [];
   return (
     <>
       {backups && backups.length > 0 && (
@@ -117,9 +142,24 @@ export function Copies({ status: { backups, replicas } }: { readonly status: Sta
           <Table label="Backups" columns={BACKUP_COLUMNS} rows={backups} rowKey={({ name }) => name} />
         </Card>
       )}
-      {replicas && replicas.length > 0 && (
+      {restores.length > 0 && (
+        <Card
+          title="Unfinished restores"
+          description="Their files appear when they are complete. One that was stopped continues when you start it again."
+          flush
+        >
+          <Table
+            label="Unfinished restores"
+            columns={RESTORE_COLUMNS}
+            rows={restores}
+            rowKey={({ path }) => path}
+            actions={DiscardButton}
+          />
+        </Card>
+      )}
+      {mirrors.length > 0 && (
         <Card title="Mirrors" description="These directories are read-only copies from other pools." flush>
-          <Table label="Mirrors" columns={MIRROR_COLUMNS} rows={replicas} rowKey={({ path }) => path} />
+          <Table label="Mirrors" columns={MIRROR_COLUMNS} rows={mirrors} rowKey={({ path }) => path} />
         </Card>
       )}
     </>

@@ -5,18 +5,19 @@
 import { useState } from 'preact/hooks';
 import type { DoctorReport, DoctorCheck } from '../../admin/doctor/report.js';
 import { THREATS } from '../../admin/doctor/threats.js';
+import { findRemedy } from '../../frontend/console/api/remedies.js';
 import { chosenPartition, control, inPartition } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { Copyable } from '../ui/copy.js';
-import { errorText, plural } from '../ui/format.js';
+import { plural } from '../ui/format.js';
 import { Icon } from '../ui/icons.js';
-import { Badge, Notice, toneIcon } from '../ui/indicators.js';
+import { Badge, toneIcon } from '../ui/indicators.js';
 import { useLoad, type LoadedData } from '../ui/load.js';
+import { Message } from '../ui/message.js';
 import { Card } from '../ui/page.js';
 import { href } from '../ui/router.js';
 import { Loaded } from '../ui/states.js';
 import { runWithToast } from '../ui/toast.js';
-import { OverviewMessage } from './message.js';
 
 /** An examination costs about as much as a status, and in a cluster it asks every leader. */
 const DOCTOR_EVERY_MS = 5000;
@@ -39,16 +40,22 @@ export function useDoctor(): LoadedData<DoctorReport> {
   return useLoad(() => control({ verb: 'doctor' }), [], DOCTOR_EVERY_MS);
 }
 
-function Item({ point, reload }: { readonly point: DoctorCheck; readonly reload: () => void }) {
-  const { id, threat, state, message, command, action, partition } = point;
+/** Returns the label and the link of the button that leads to a point's remedy, unless only the command has that. */
+function buttonFor({ action, command }: DoctorCheck): readonly [label?: string, link?: string] {
+  if (action !== null) return ACTIONS[action];
+  const remedy = command === null ? undefined : findRemedy(command.replace(/^ostraka /, ''));
+  return remedy === undefined ? [] : [`Go to the ${remedy.page} page`, remedy.link];
+}
+
+function Item({ point }: { readonly point: DoctorCheck }) {
+  const { id, threat, state, message, command, partition } = point;
   const [busy, setBusy] = useState(false);
   const dismiss = async () => {
     setBusy(true);
     await runWithToast(() => control({ verb: 'doctor-dismiss', id, dismissed: state === 'open', partition }));
     setBusy(false);
-    reload();
   };
-  const [label, link] = state === 'open' && action !== null ? ACTIONS[action] : [];
+  const [label, link] = state === 'open' ? buttonFor(point) : [];
   return (
     <li class={`tone-${TONES[state]}`} data-point={id}>
       <Icon name={toneIcon(TONES[state])} size={18} />
@@ -57,7 +64,7 @@ function Item({ point, reload }: { readonly point: DoctorCheck; readonly reload:
           {THREATS[threat]} {partition !== undefined && <Badge>Partition {partition}</Badge>}
         </h3>
         <p class="muted break">
-          <OverviewMessage text={message} />
+          <Message text={message} />
         </p>
         {state === 'open' && link === undefined && command !== null && (
           <Copyable text={command} label="Copy the command" />
@@ -79,12 +86,12 @@ function Item({ point, reload }: { readonly point: DoctorCheck; readonly reload:
   );
 }
 
-function Points({ report, reload }: { readonly report: DoctorReport; readonly reload: () => void }) {
+function Points({ report }: { readonly report: DoctorReport }) {
   const having = (state: DoctorCheck['state']) => report.points.filter((check) => check.state === state);
   const list = (state: DoctorCheck['state']) => (
     <ul class="points" aria-label={`The ${state} points`}>
       {having(state).map((check) => (
-        <Item key={`${check.partition} ${check.id}`} point={check} reload={reload} />
+        <Item key={`${check.partition} ${check.id}`} point={check} />
       ))}
     </ul>
   );
@@ -114,12 +121,7 @@ export function Doctor({ load }: { readonly load: LoadedData<DoctorReport> }) {
   const summary = openPointsText(open);
   return (
     <Card title="What could still lose my files?" description={summary} flush>
-      {data !== undefined && error !== undefined && (
-        <div class="points-note">
-          <Notice tone="warning">This list may be out of date. {errorText(error)}</Notice>
-        </div>
-      )}
-      <Loaded load={load}>{(report) => <Points report={report} reload={load.reload} />}</Loaded>
+      <Loaded load={load}>{(report) => <Points report={report} />}</Loaded>
     </Card>
   );
 }

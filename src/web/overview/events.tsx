@@ -9,11 +9,11 @@ import { formatAgo, formatLocalTime } from '../ui/format.js';
 import { Icon } from '../ui/icons.js';
 import { Notice, toneIcon, type Tone } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
+import { Message } from '../ui/message.js';
 import { Card, Page, Tabs } from '../ui/page.js';
 import { useIsCluster } from '../ui/pool-status.js';
 import { href } from '../ui/router.js';
 import { Empty, Loaded } from '../ui/states.js';
-import { OverviewMessage } from './message.js';
 
 const EVERY_MS = 3000;
 const RECENT_EVENTS = 5;
@@ -59,7 +59,7 @@ function EventList({
           <Icon name={toneIcon(toneOf(event))} />
           <span class="grow">
             <span class="visually-hidden">{event.severity}: </span>
-            <OverviewMessage text={event.message} />
+            <Message text={event.message} />
             {'node' in event && <span class="muted small"> {placeText(event)}</span>}
           </span>
           <time class="muted small nowrap" title={formatLocalTime(event.time)}>
@@ -115,7 +115,7 @@ export function EventsPage() {
       back={{ label: 'Overview', href: href(['overview']) }}
       description={
         <>
-          To have events sent to you, run <code>ostraka alert add{isCluster && ' --all'}</code>.
+          To have events sent to you, <a href={href(['alerts'], { add: '' })}>add a receiver</a>.
         </>
       }
     >

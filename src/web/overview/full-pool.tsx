@@ -29,7 +29,7 @@ function headingOf(status: StatusReport): { title: string; description: string }
   return isNearlyFull(status) ? { title: 'The pool is nearly full', description: free } : undefined;
 }
 
-function WaysOut({ status: { pool, space } }: Props) {
+function WaysOut({ status: { space } }: Props) {
   const hasHistory = (space?.history_bytes ?? 0) > 0;
   return (
     <ul class="ways-out" aria-label="Ways out">
@@ -42,8 +42,7 @@ function WaysOut({ status: { pool, space } }: Props) {
         </li>
       )}
       <li>
-        Remove one folder from all snapshots with <code>ostraka snapshot purge {pool} PATH</code>, and keep it out of
-        later ones with <code>ostraka snapshot exclude {pool} PATH</code>.
+        <a href={href(['space'])}>Remove one folder from all snapshots</a>, and keep it out of later ones.
       </li>
       <li>
         <a href={href(['disks'])}>Add a disk</a>, or replace one with a larger one.

@@ -4,14 +4,15 @@
 import { backupFillingText } from '../../admin/monitoring/api/filling-text.js';
 import { smartFindings } from '../../admin/monitoring/api/smart-text.js';
 import type { HealthProblem, StatusReport } from '../../admin/monitoring/api/status-report.js';
-import { damageRemedy, isAtRisk, vanishedText } from '../../copies/backup/common/damage-text.js';
+import { awaitsRestore, damageRemedy, isAtRisk, vanishedText } from '../../copies/backup/common/damage-text.js';
 import { Button } from '../ui/button.js';
 import { plural } from '../ui/format.js';
 import { Icon } from '../ui/icons.js';
 import { toneIcon } from '../ui/indicators.js';
+import { Message } from '../ui/message.js';
 import { HEALTH } from '../ui/pool-status.js';
 import { href } from '../ui/router.js';
-import { OverviewMessage } from './message.js';
+import { hasUnreadableFiles } from './lost-files.js';
 
 interface Advice {
   readonly headline: string;
@@ -47,12 +48,9 @@ function adviceFor(status: StatusReport, worst: HealthProblem): Advice {
   const has = (code: HealthProblem['code']) => status.problems.some((problem) => problem.code === code);
   const onDisksPage = status.problems.some(({ code }) => DISK_PROBLEM.test(code));
   if (status.health === 'failing') {
-    const unreadable = status.problems.some(
-      ({ code, health }) => health === 'failing' && ['disks-missing', 'blobs-lost', 'blobs-unreadable'].includes(code),
-    );
-    const remedy = has('disk-offline')
-      ? 'Reconnect the offline disks now, and do not erase any of them.'
-      : worst.message;
+    const unreadable = hasUnreadableFiles(status);
+    const cause = unreadable ? 'They are named below. Put them back from a backup, or delete them.' : worst.message;
+    const remedy = has('disk-offline') ? 'Reconnect the offline disks now, and do not erase any of them.' : cause;
     return {
       headline: `The pool is failing: ${unreadable ? 'some files cannot be read' : 'it cannot store some changes'}.`,
       remedy,
@@ -120,6 +118,15 @@ function adviceOf(status: StatusReport, open: number | undefined): Advice {
       isWarning: true,
     };
   }
+  const waiting = status.backups?.find(awaitsRestore);
+  if (waiting !== undefined) {
+    return {
+      headline: `The pool is healthy and empty, and backup "${waiting.name}" has the files of another pool.`,
+      remedy: 'If this pool replaces that one, run "ostraka backup restore".',
+      onDisksPage: false,
+      isWarning: true,
+    };
+  }
   const lagging =
     status.backups?.find(({ overdue }) => overdue) ??
     status.backups?.find(({ last_failure: failure }) => failure !== null);
@@ -178,7 +185,7 @@ function List({ messages }: { readonly messages: readonly string[] }) {
     <ul>
       {messages.map((text) => (
         <li key={text}>
-          <OverviewMessage text={text} />
+          <Message text={text} />
         </li>
       ))}
     </ul>
@@ -199,7 +206,7 @@ export function Verdict({ status, open }: { readonly status: StatusReport; reado
       <div class="grow">
         <h2>{headline}</h2>
         <p>
-          <OverviewMessage text={remedy} />
+          <Message text={remedy} />
         </p>
         {details.length > 0 && <List messages={details} />}
         {notes.length > 0 && (

@@ -5,7 +5,6 @@ import { Listing } from '../buckets/listing.js';
 import {
   clearQuota,
   KIND_LABELS,
-  QUOTA_REFRESH_MS,
   QuotaDialog,
   QuotaStateLabel,
   UsageBar,
@@ -16,6 +15,7 @@ import { Button } from '../ui/button.js';
 import { Select, TextField } from '../ui/field.js';
 import { useLoad } from '../ui/load.js';
 import { Card, Page } from '../ui/page.js';
+import { usePoolPath } from '../ui/pool-status.js';
 import { Empty, Loaded } from '../ui/states.js';
 import type { Column } from '../ui/table.js';
 import { allPages, directoryQuotas } from '../../admin/paging.js';
@@ -56,21 +56,20 @@ async function loadRows(): Promise<Row[]> {
 function CreateDialog({ onClose }: { readonly onClose: () => void }) {
   const [kind, setKind] = useState<QuotaSubject['kind']>('bucket');
   const [name, setName] = useState('');
+  const poolPath = usePoolPath();
   return (
-    <QuotaDialog holder={{ kind, name: kind === 'directory' ? name : name.trim() }} onClose={onClose}>
+    <QuotaDialog holder={{ kind, name: kind === 'directory' ? poolPath(name) : name.trim() }} onClose={onClose}>
       <Select label="Kind" options={KINDS} value={kind} onChange={setKind} />
-      <TextField label="Name" required hint={HINTS[kind]} value={name} onChange={setName} />
+      <TextField label="Name" name="name" required hint={HINTS[kind]} value={name} onChange={setName} />
+      <p class="muted small">If it has a quota already, a limit that you leave empty stays as it is.</p>
     </QuotaDialog>
   );
 }
 
 export function QuotasPage() {
-  const quotas = useLoad(loadRows, [], QUOTA_REFRESH_MS);
+  const quotas = useLoad(loadRows, []);
   const [editing, setEditing] = useState<Row | 'new' | undefined>(undefined);
-  const close = () => {
-    setEditing(undefined);
-    quotas.reload();
-  };
+  const close = () => setEditing(undefined);
   const create = (
     <Button variant="primary" icon="plus" onClick={() => setEditing('new')}>
       Set a quota
@@ -79,7 +78,7 @@ export function QuotasPage() {
   const actions = (row: Row) => (
     <>
       <Button onClick={() => setEditing(row)}>Change</Button>
-      <Button onClick={() => void clearQuota(row).then(quotas.reload)}>Remove</Button>
+      <Button onClick={() => clearQuota(row)}>Remove</Button>
     </>
   );
   const empty = (

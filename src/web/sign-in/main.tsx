@@ -4,7 +4,14 @@
 import { render } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { SSO_CALLBACK_PATH, type ProviderChoice } from '../../frontend/console/api/messages.js';
-import { hasSession, listProviders, returnFromProvider, startSession, visitProvider } from '../api/client.js';
+import {
+  hasSession,
+  listProviders,
+  returnFromProvider,
+  startSession,
+  takeSessionEnd,
+  visitProvider,
+} from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { TextField } from '../ui/field.js';
 import { errorText } from '../ui/format.js';
@@ -65,6 +72,7 @@ function Providers({ onError }: { readonly onError: (text: string | undefined) =
 function SignIn() {
   const [step, setStep] = useState<'resuming' | 'asking' | 'sending'>('resuming');
   const [error, setError] = useState<string | undefined>(undefined);
+  const [hasEnded] = useState(takeSessionEnd);
   const [accessKey, setAccessKey] = useState('');
   const [secretKey, setSecretKey] = useState('');
 
@@ -98,6 +106,12 @@ function SignIn() {
         <h1>Sign in to Ostraka</h1>
       </header>
       {error !== undefined && <Notice tone="danger">{error}</Notice>}
+      {hasEnded && error === undefined && (
+        <Notice>
+          Your session has ended. That happens after 12 hours, when the pool restarts, and when your key or password is
+          changed or disabled.
+        </Notice>
+      )}
       {step === 'resuming' ? (
         <p class="sign-in-wait row muted" role="status">
           <span class="spinner" />

@@ -5,8 +5,9 @@ import type { ListedSnapshot } from '../../admin/snapshots/reports.js';
 import { meansAllPartitions } from '../api/client.js';
 import { controlAll, inAllPartitions } from '../api/partitions.js';
 import { listSnapshots } from '../api/snapshots.js';
-import { NameDialog, RestoreAllDialog, SNAPSHOT_DIALOG } from '../files/change-dialogs.js';
+import { NameDialog, SNAPSHOT_DIALOG } from '../files/change-dialogs.js';
 import { folderLink } from '../files/names.js';
+import { RestoreAllDialog } from '../files/restore-dialogs.js';
 import { Button } from '../ui/button.js';
 import { confirm } from '../ui/dialog.js';
 import { formatBytes, formatLocalTime, plural } from '../ui/format.js';
@@ -64,29 +65,27 @@ async function remove(name: string, backup: string | undefined): Promise<void> {
   const ofBackup = backup === undefined ? '' : ` The next run of the backup "${backup}" must read all files again.`;
   const reach = (await meansAllPartitions()) ? 'It is deleted in all partitions. ' : '';
   const message = `${reach}Files that only this snapshot has are then gone for good.${ofBackup}`;
-  if (!(await confirm({ title: `Delete the snapshot "${name}"?`, message, confirmLabel: 'Delete' }))) return;
   const deletion = { verb: 'snapshot-delete', name } as const;
-  const work = inAllPartitions(deletion, async (request) => {
-    // The daemon frees the space without anyone watching.
-    for await (const { state } of taskPages({ request }, deletion)) {
-      if (state.deleted) return;
-    }
-  });
-  await runWithToast(() => work, `The snapshot "${name}" was deleted.`);
+  const run = () =>
+    inAllPartitions(deletion, async (request) => {
+      // The daemon frees the space without anyone watching.
+      for await (const { state } of taskPages({ request }, deletion)) {
+        if (state.deleted) return;
+      }
+    });
+  const done = `The snapshot "${name}" was deleted.`;
+  confirm({ title: `Delete the snapshot "${name}"?`, message, confirmLabel: 'Delete', run, done });
 }
 
 export function SnapshotsPage() {
-  const state = usePoolStatus().data?.snapshots;
-  const [round, setRound] = useState(0);
+  const historyBytes = usePoolStatus().data?.space?.history_bytes;
   const [shown, setShown] = useState(SHOWN_STEP);
   const [isTaking, setTaking] = useState(false);
   const [restored, setRestored] = useState<string | undefined>(undefined);
-  const list = useLoad(() => listSnapshots(false), [round, state?.count]);
-  const sized = useLoad((signal) => listSnapshots(true, signal), [round, state?.count]);
-  const reload = () => setRound((last) => last + 1);
+  const list = useLoad(() => listSnapshots(false), []);
+  const sized = useLoad((signal) => listSnapshots(true, signal), []);
   const take = async (name: string) => {
     toast(`The snapshot "${(await controlAll({ verb: 'snapshot-create', name: name || undefined })).name}" was taken.`);
-    reload();
   };
   const actions = ({ name, held_until: held, base_of: backup }: ListedSnapshot) => (
     <>
@@ -101,7 +100,7 @@ export function SnapshotsPage() {
             label: 'Delete',
             icon: 'trash',
             danger: true,
-            onSelect: () => void remove(name, backup).then(reload),
+            onSelect: () => void runWithToast(() => remove(name, backup)),
           },
         ]}
       />
@@ -121,8 +120,9 @@ export function SnapshotsPage() {
     <Page
       title="Snapshots"
       description={
-        state &&
-        `The pool has ${plural(state.count, 'snapshot')}, and ${formatBytes(state.bytes)} that only snapshots hold.`
+        list.data &&
+        `The pool has ${plural(list.data.length, 'snapshot')}.` +
+          (historyBytes === undefined ? '' : ` Snapshots and older versions take ${formatBytes(historyBytes)}.`)
       }
       actions={takeButton}
     >

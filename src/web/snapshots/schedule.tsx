@@ -26,8 +26,6 @@ const LABELS: Readonly<Record<Period, string>> = {
 };
 const PERIODS = Object.keys(LABELS) as Period[];
 const SUGGESTED: Schedule = { hourly: 24, daily: 30, weekly: 0, monthly: 12, yearly: 0 };
-/** A round of the schedule may fail at any time. */
-const SCHEDULE_EVERY_MS = 10_000;
 
 const eachPeriod = <Value,>(valueOf: (period: Period) => Value) =>
   Object.fromEntries(PERIODS.map((period) => [period, valueOf(period)])) as Record<Period, Value>;
@@ -44,8 +42,11 @@ interface DialogProps {
   readonly onClose: () => void;
 }
 
-function ExpiryNotice({ counts }: { readonly counts: Schedule }) {
-  const load = useLoad(() => controlAll({ verb: 'snapshot-schedule', counts, dry_run: true }), Object.values(counts));
+function ExpiryNotice({ counts }: { readonly counts: Partial<Schedule> }) {
+  const load = useLoad(
+    () => controlAll({ verb: 'snapshot-schedule', counts, dry_run: true }),
+    [JSON.stringify(counts)],
+  );
   return (
     <Loaded load={load}>
       {({ expired = [] }) =>
@@ -58,20 +59,19 @@ function ExpiryNotice({ counts }: { readonly counts: Schedule }) {
 }
 
 function ScheduleDialog({ schedule, budget, onClose }: DialogProps) {
-  const first = summaryOf(schedule) === undefined ? SUGGESTED : schedule;
-  const { form, field } = useForm(eachPeriod((period) => String(first[period])));
-  const counts = eachPeriod((period) => Number(form[period]));
-  const [shown] = useState({
+  const [isNew] = useState(summaryOf(schedule) === undefined);
+  const first = isNew ? SUGGESTED : schedule;
+  const { form, field, changes } = useForm(eachPeriod((period) => String(first[period])));
+  const changed = Object.entries(isNew ? form : changes);
+  const counts: Partial<Schedule> = Object.fromEntries(changed.map(([period, count]) => [period, Number(count)]));
+  const { field: amountField, changes: amounts } = useForm({
     max_history: amountText(budget?.max_history ?? 'none'),
     min_free: amountText(budget?.min_free ?? 'none'),
     keep_days: String(budget?.keep_days ?? 14),
   });
-  const { form: amounts, field: amountField } = useForm(shown);
   const save = async () => {
-    // Each partition of a cluster keeps its own budget unless the operator has changed a field.
-    const isEdited = JSON.stringify(amounts) !== JSON.stringify(shown);
-    const edited = { ...amounts, keep_days: Number(amounts.keep_days) };
-    await controlAll({ verb: 'snapshot-schedule', counts, ...(isEdited && { budget: edited }) });
+    const edited = { ...amounts, keep_days: amounts.keep_days === undefined ? undefined : Number(amounts.keep_days) };
+    await controlAll({ verb: 'snapshot-schedule', counts, ...(Object.keys(amounts).length > 0 && { budget: edited }) });
     toast('The snapshot schedule is saved.');
   };
   return (
@@ -95,14 +95,14 @@ function ScheduleDialog({ schedule, budget, onClose }: DialogProps) {
         {...amountField('min_free')}
       />
       <TextField label="Days that never give way" type="number" min={0} required {...amountField('keep_days')} />
-      {PERIODS.some((period) => counts[period] < schedule[period]) && <ExpiryNotice counts={counts} />}
+      {PERIODS.some((period) => (counts[period] ?? Infinity) < schedule[period]) && <ExpiryNotice counts={counts} />}
     </FormDialog>
   );
 }
 
 export function ScheduleCard() {
   const [isOpen, close] = useRouteFlag('schedule');
-  const load = useLoad(() => control({ verb: 'snapshot-schedule' }), [isOpen], SCHEDULE_EVERY_MS);
+  const load = useLoad(() => control({ verb: 'snapshot-schedule' }), [isOpen]);
   const change = (
     <Button icon="clock" label="Change the schedule" href={href(['snapshots'], { schedule: '' })}>
       Change

@@ -16,6 +16,7 @@ import { Card, Page, type PageProps } from '../ui/page.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { Table, type Column } from '../ui/table.js';
 import '../files/files.css';
+import { HistoryActions } from './history-actions.js';
 import './space.css';
 
 /** The smaller entries share one bar. */
@@ -25,6 +26,7 @@ interface Bar {
   readonly key: string;
   readonly label: ComponentChildren;
   readonly space: PathSpaceReport;
+  readonly actions?: ComponentChildren;
 }
 
 const spaceLink = (path: BrowserPath): string => ['#/space', ...path.map(escapeName)].join('/');
@@ -39,7 +41,7 @@ function entryBar(folder: BrowserPath, entry: EntrySpaceReport): Bar {
       {entry.is_excluded && <Badge>Excluded from snapshots</Badge>}
     </div>
   );
-  return { key: `/${entry.name}`, label, space: entry };
+  return { key: `/${entry.name}`, label, space: entry, actions: <HistoryActions folder={folder} entry={entry} /> };
 }
 
 function barsOf(folder: BrowserPath, entries: readonly EntrySpaceReport[], { rest, unnamed }: PathSpaceTotals): Bar[] {
@@ -69,7 +71,16 @@ function Chart({ bars }: { readonly bars: readonly Bar[] }) {
     { header: 'History', align: 'right', cell: ({ space }) => formatBytes(space.history_bytes) },
   ];
   const empty = <Empty icon="folder" title="This folder takes no space" />;
-  return <Table label="Space" columns={columns} rows={bars} rowKey={({ key }) => key} empty={empty} />;
+  return (
+    <Table
+      label="Space"
+      columns={columns}
+      rows={bars}
+      rowKey={({ key }) => key}
+      actions={({ actions }) => actions}
+      empty={empty}
+    />
+  );
 }
 
 export function SpacePage({ session }: PageProps) {
@@ -100,10 +111,6 @@ export function SpacePage({ session }: PageProps) {
           {({ items, state }) => state.result && <Chart bars={barsOf(path, items, state.result)} />}
         </Loaded>
       </Card>
-      <p class="muted small">
-        <code>ostraka snapshot exclude</code> keeps a folder out of new snapshots, and{' '}
-        <code>ostraka snapshot purge</code> frees the history that it has.
-      </p>
     </Page>
   );
 }

@@ -1,9 +1,10 @@
-/** The forms that add a target and a rule. */
+/** The forms that add and edit a target, and add a rule. */
 import type { TargetReport } from '../../copies/targets/target-report.js';
 import { control } from '../api/client.js';
 import { FormDialog } from '../ui/dialog.js';
 import { Checkbox, Select, TextField, useForm } from '../ui/field.js';
-import { toast } from '../ui/toast.js';
+import { punctuated } from '../ui/format.js';
+import { runWithToast, toast } from '../ui/toast.js';
 
 type Kind = TargetReport['kind'];
 
@@ -15,42 +16,98 @@ const EXAMPLES: Readonly<Record<Kind, string>> = {
   s3: 's3://BUCKET/PREFIX?endpoint=https://far:9000',
 };
 
-const NEW_TARGET = {
-  name: '',
-  kind: 'webhook' as Kind,
-  url: '',
-  token: '',
-  jetstream: false,
-  id: '',
-  secret: '',
-  buckets: '',
-};
-
-export function TargetDialog({ onClose }: { readonly onClose: () => void }) {
-  const { form, field } = useForm(NEW_TARGET);
-  const { name, kind, token, id, secret } = form;
-  const add = async () => {
-    const credentials =
-      kind === 's3' && id + secret !== '' ? { accessKeyId: id.trim(), secretAccessKey: secret } : undefined;
-    const access = {
-      token: (kind !== 's3' && token) || undefined,
-      jetstream: (kind === 'nats' && form.jetstream) || undefined,
-      credentials,
-    };
-    const buckets = form.buckets.split(/[\s,]+/).filter((each) => each !== '');
-    await control({ verb: 'target-add', name, kind, url: form.url.trim(), ...access, buckets, replace: false });
-    toast('The target is added. A rule on the page of a bucket makes use of it.');
+/** Sends a test to a target, whose row then shows the outcome too. */
+export function testTarget(name: string): void {
+  const test = async () => {
+    const { warnings } = await control({ verb: 'target-test', name, connectOnly: false });
+    toast(
+      ['The target has answered.', ...warnings.map(punctuated)].join(' '),
+      warnings.length > 0 ? 'warning' : 'good',
+    );
   };
+  void runWithToast(test);
+}
+
+function formOf(target: TargetReport | undefined) {
+  const secrets = { token: '', dropsToken: false, id: '', secret: '' };
+  const { name = '', kind = 'webhook', buckets = [] } = target ?? {};
+  return { name, kind, url: '', ca: '', jetstream: false, buckets: buckets.join(' '), ...secrets };
+}
+
+/** Without `edited`, it adds a target. An empty field of an edited one keeps its value. */
+export function TargetDialog({ edited, onClose }: { readonly edited?: TargetReport; readonly onClose: () => void }) {
+  const { form, field, changes } = useForm(formOf(edited));
+  const { kind, id, secret } = form;
+  const save = async () => {
+    const name = form.name.trim();
+    const url = form.url.trim();
+    const buckets = form.buckets.split(/[\s,]+/).filter((each) => each !== '');
+    const access = {
+      token: (kind !== 's3' && form.token) || undefined,
+      ca: (kind !== 's3' && form.ca.trim()) || undefined,
+      jetstream: (kind === 'nats' && form.jetstream) || undefined,
+      credentials:
+        kind === 's3' && id + secret !== '' ? { accessKeyId: id.trim(), secretAccessKey: secret } : undefined,
+    };
+    if (edited === undefined) {
+      await control({ verb: 'target-add', name, kind, url, ...access, buckets, replace: false });
+      toast('The target is added. A rule on the page of a bucket makes use of it.');
+    } else {
+      const token = form.dropsToken ? null : access.token;
+      await control({
+        verb: 'target-set',
+        name,
+        url: url || undefined,
+        ...access,
+        token,
+        ...('buckets' in changes && { buckets }),
+      });
+      toast('The target is saved.');
+    }
+    testTarget(name);
+  };
+  const tokenLabel = kind === 'webhook' ? 'Bearer token' : 'Token, or USER:PASSWORD';
   return (
-    <FormDialog title="Add a target" submitLabel="Add" wide onSubmit={add} onClose={onClose}>
-      <div class="field-grid">
-        <TextField label="Name" required {...field('name')} />
-        <Select label="Kind" options={KINDS} {...field('kind')} />
-      </div>
-      <TextField label="Address" required mono placeholder={EXAMPLES[kind]} {...field('url')} />
-      {kind === 'webhook' && <TextField label="Bearer token" type="password" {...field('token')} />}
-      {kind === 'nats' && <TextField label="Token, or USER:PASSWORD" type="password" {...field('token')} />}
-      {kind === 'nats' && <Checkbox label="A JetStream stream must confirm each event" {...field('jetstream')} />}
+    <FormDialog
+      title={edited ? `Edit the target ${edited.name}` : 'Add a target'}
+      submitLabel={edited ? 'Save' : 'Add'}
+      wide
+      onSubmit={save}
+      onClose={onClose}
+    >
+      {edited ? (
+        <p class="muted">
+          An empty address, token or key stays as it is. The changes that wait for the target stay too.
+        </p>
+      ) : (
+        <div class="field-grid">
+          <TextField label="Name" required {...field('name')} />
+          <Select label="Kind" options={KINDS} {...field('kind')} />
+        </div>
+      )}
+      <TextField
+        label="Address"
+        required={!edited}
+        mono
+        placeholder={edited?.address ?? EXAMPLES[kind]}
+        {...field('url')}
+      />
+      {kind !== 's3' && <TextField label={tokenLabel} option="--token-file" type="password" {...field('token')} />}
+      {kind !== 's3' && edited && (
+        <Checkbox label="Send no token" option="--unset token-file" {...field('dropsToken')} />
+      )}
+      {kind !== 's3' && (
+        <TextField
+          label="Private CA (optional)"
+          option="--ca"
+          mono
+          hint="The path of its certificate on the pool's machine."
+          {...field('ca')}
+        />
+      )}
+      {kind === 'nats' && !edited && (
+        <Checkbox label="A JetStream stream must confirm each event" {...field('jetstream')} />
+      )}
       {kind === 's3' && (
         <div class="field-grid">
           <TextField label="Access key" mono {...field('id')} />
@@ -95,7 +152,7 @@ export function RuleDialog({ bucket, targets, onClose }: RuleDialogProps) {
     >
       <Select label="Target" options={options} {...field('target')} />
       <TextField label="Prefix" mono hint="An empty prefix selects all objects." {...field('prefix')} />
-      {!replicates && <TextField label="Suffix" mono {...field('suffix')} />}
+      {!replicates && <TextField label="Suffix" mono placeholder=".jpg" {...field('suffix')} />}
       {!replicates && <Checkbox label="Report new objects" {...field('created')} />}
       {!replicates && <Checkbox label="Report deleted and expired objects" {...field('removed')} />}
       {replicates && <Checkbox label="Copy the existing versions too" {...field('existing')} />}

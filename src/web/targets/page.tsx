@@ -19,22 +19,24 @@ import { Card, Page } from '../ui/page.js';
 import { href } from '../ui/router.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { Table, type Column } from '../ui/table.js';
-import { runWithToast, toast } from '../ui/toast.js';
-import { KIND_NAMES, TargetDialog } from './dialogs.js';
+import { runWithToast } from '../ui/toast.js';
+import { KIND_NAMES, TargetDialog, testTarget } from './dialogs.js';
 
 const EVERY_MS = 2000;
 
 function lookOf(target: TargetReport): [Tone, string] {
   if (target.dropped > 0) return ['danger', 'Overflowed'];
-  if (target.failure !== null) return ['warning', 'Failing'];
+  if (target.failure !== null || target.test_failure !== undefined) return ['warning', 'Failing'];
   if (target.failed > 0) return ['warning', 'Incomplete'];
-  return target.backlog > 0 || target.scanning ? ['info', 'Sending'] : ['good', 'Up to date'];
+  if (target.backlog > 0 || target.scanning) return ['info', 'Sending'];
+  return target.is_reached === true ? ['good', 'Up to date'] : ['neutral', 'Not contacted yet'];
 }
 
 function State({ target }: { readonly target: TargetReport }) {
   const [tone, word] = lookOf(target);
   const notes = [
     behindText(target) ?? backlogText(target),
+    target.test_failure && `The last test failed: ${target.test_failure}`,
     refusedText(target),
     lacksText(target),
     target.dropped > 0 ? droppedText(target) : undefined,
@@ -83,64 +85,53 @@ const COLUMNS: readonly Column<TargetReport>[] = [
   { header: 'State', cell: (target) => <State target={target} /> },
 ];
 
+function TargetMenu({ target, onEdit }: { readonly target: TargetReport; readonly onEdit: () => void }) {
+  const { name, kind, backlog, dropped, failed, used_by: users } = target;
+  // A scan would find the versions again, so nothing can be cleared.
+  const isReplicating = kind === 's3' && users.length > 0;
+  const resync = () =>
+    void runWithToast(() => control({ verb: 'target-resync', name, all: false }), 'The bucket is being scanned.');
+  const reset = () =>
+    void runWithToast(() => control({ verb: 'target-clear', name, oldest: 0 }), 'The counts are reset.');
+  const lost = 'The changes that wait for it will not be delivered.';
+  const discard = () =>
+    confirm({
+      title: `Discard the backlog of ${name}?`,
+      message: lost,
+      confirmLabel: 'Discard',
+      run: () => control({ verb: 'target-clear', name }),
+      done: 'The backlog is discarded.',
+    });
+  const remove = () =>
+    confirm({
+      title: `Remove ${name}?`,
+      message: `${lost} The rules that name it will have no effect.`,
+      confirmLabel: 'Remove',
+      run: () => control({ verb: 'target-remove', name, force: true }),
+      done: 'The target is removed.',
+    });
+  return (
+    <Menu
+      label={`Actions for ${name}`}
+      items={[
+        { label: 'Test', icon: 'activity', onSelect: () => testTarget(name) },
+        { label: 'Edit', icon: 'edit', onSelect: onEdit },
+        kind === 's3' && { label: 'Copy what it lacks', icon: 'refresh', onSelect: resync },
+        dropped + failed > 0 && !isReplicating && { label: 'Reset the counts', icon: 'check', onSelect: reset },
+        backlog > 0 &&
+          !isReplicating && { label: 'Discard the backlog', icon: 'close', danger: true, onSelect: discard },
+        { label: 'Remove', icon: 'trash', danger: true, onSelect: remove },
+      ]}
+    />
+  );
+}
+
 export function TargetsPage() {
   const targets = useLoad(() => control({ verb: 'target-list' }), [], EVERY_MS);
-  const [adding, setAdding] = useState(false);
-  const act = async (
-    work: () => Promise<unknown>,
-    done: string,
-    question?: { title: string; message: string; confirmLabel: string },
-  ) => {
-    if (question !== undefined && !(await confirm(question))) return;
-    await runWithToast(work, done);
-    targets.reload();
-  };
-  const menu = ({ name, kind, backlog, dropped, failed, used_by: users }: TargetReport) => {
-    // A scan would find the versions again, so nothing can be cleared.
-    const isReplicating = kind === 's3' && users.length > 0;
-    const test = async () => {
-      for (const warning of (await control({ verb: 'target-test', name, connectOnly: false })).warnings) {
-        toast(sentence(warning));
-      }
-    };
-    const resync = () =>
-      act(() => control({ verb: 'target-resync', name, all: false }), 'The bucket is being scanned.');
-    const reset = () => act(() => control({ verb: 'target-clear', name, oldest: 0 }), 'The counts are reset.');
-    const lost = 'The changes that wait for it will not be delivered.';
-    const discard = () =>
-      act(() => control({ verb: 'target-clear', name }), 'The backlog is discarded.', {
-        title: `Discard the backlog of ${name}?`,
-        message: lost,
-        confirmLabel: 'Discard',
-      });
-    const remove = () =>
-      act(() => control({ verb: 'target-remove', name, force: true }), 'The target is removed.', {
-        title: `Remove ${name}?`,
-        message: `${lost} The rules that name it will have no effect.`,
-        confirmLabel: 'Remove',
-      });
-    return (
-      <Menu
-        label={`Actions for ${name}`}
-        items={[
-          { label: 'Test', icon: 'activity', onSelect: () => void act(test, 'The target has answered.') },
-          kind === 's3' && { label: 'Copy what it lacks', icon: 'refresh', onSelect: () => void resync() },
-          dropped + failed > 0 &&
-            !isReplicating && { label: 'Reset the counts', icon: 'check', onSelect: () => void reset() },
-          backlog > 0 &&
-            !isReplicating && {
-              label: 'Discard the backlog',
-              icon: 'close',
-              danger: true,
-              onSelect: () => void discard(),
-            },
-          { label: 'Remove', icon: 'trash', danger: true, onSelect: () => void remove() },
-        ]}
-      />
-    );
-  };
+  const [dialog, setDialog] = useState<{ readonly edited?: TargetReport } | undefined>(undefined);
+  const menu = (target: TargetReport) => <TargetMenu target={target} onEdit={() => setDialog({ edited: target })} />;
   const add = (
-    <Button variant="primary" icon="plus" onClick={() => setAdding(true)}>
+    <Button variant="primary" icon="plus" onClick={() => setDialog({})}>
       Add a target
     </Button>
   );
@@ -149,10 +140,6 @@ export function TargetsPage() {
       A target is a webhook or a NATS server for notifications, or an S3 server for replication.
     </Empty>
   );
-  const close = () => {
-    setAdding(false);
-    targets.reload();
-  };
   return (
     <Page title="Targets" description="Buckets can send their changes only to these servers." actions={add}>
       <Card flush>
@@ -169,7 +156,7 @@ export function TargetsPage() {
           )}
         </Loaded>
       </Card>
-      {adding && <TargetDialog onClose={close} />}
+      {dialog !== undefined && <TargetDialog {...dialog} onClose={() => setDialog(undefined)} />}
     </Page>
   );
 }

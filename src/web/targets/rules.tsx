@@ -5,21 +5,29 @@ import type { NotificationRule, ReplicationRule } from '../../engine/namespace/a
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { confirm } from '../ui/dialog.js';
+import { Badge } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
 import { Card } from '../ui/page.js';
 import { href } from '../ui/router.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { Table, type Column } from '../ui/table.js';
-import { runWithToast } from '../ui/toast.js';
 import { RuleDialog } from './dialogs.js';
 
 type Rule = NotificationRule | ReplicationRule;
 
 const kindOf = (rule: Rule) => ('events' in rule ? 'notification' : 'replication');
 
-const COLUMNS: readonly Column<Rule>[] = [
+const columnsFor = (usable: readonly string[]): Column<Rule>[] => [
   { header: 'Rule', cell: ({ id }) => <span class="break">{id}</span> },
-  { header: 'Target', cell: ({ target }) => <a href={href(['targets'])}>{target}</a> },
+  {
+    header: 'Target',
+    cell: ({ target }) => (
+      <div class="row">
+        <a href={href(['targets'])}>{target}</a>
+        {!usable.includes(target) && <Badge tone="danger">No such target, so nothing is sent</Badge>}
+      </div>
+    ),
+  },
   { header: 'Keys', cell: (rule) => <code class="break">{ruleKeysText(rule)}</code> },
   { header: 'What it sends', cell: (rule) => <span class="break">{ruleDetailText(rule)}</span> },
 ];
@@ -37,12 +45,14 @@ export function TargetRules({ bucket }: { readonly bucket: string }) {
   }, [bucket]);
   const [adding, setAdding] = useState(false);
   const targets = found.data?.targets ?? [];
-  const remove = async (rule: Rule) => {
-    const message = 'The changes that wait for the target are still delivered.';
-    if (!(await confirm({ title: `Delete the rule ${rule.id}?`, message, confirmLabel: 'Delete' }))) return;
-    await runWithToast(() => control({ verb: `${kindOf(rule)}-set`, bucket, remove: rule.id }), 'The rule is deleted.');
-    found.reload();
-  };
+  const remove = (rule: Rule) =>
+    confirm({
+      title: `Delete the rule ${rule.id}?`,
+      message: 'The changes that wait for the target are still delivered.',
+      confirmLabel: 'Delete',
+      run: () => control({ verb: `${kindOf(rule)}-set`, bucket, remove: rule.id }),
+      done: 'The rule is deleted.',
+    });
   const add = targets.length > 0 && (
     <Button icon="plus" onClick={() => setAdding(true)}>
       Send changes
@@ -54,12 +64,8 @@ export function TargetRules({ bucket }: { readonly bucket: string }) {
     </Empty>
   );
   const button = (rule: Rule) => (
-    <Button variant="ghost" icon="trash" label={`Delete ${rule.id}`} onClick={() => void remove(rule)} />
+    <Button variant="ghost" icon="trash" label={`Delete ${rule.id}`} onClick={() => remove(rule)} />
   );
-  const close = () => {
-    setAdding(false);
-    found.reload();
-  };
   const title = 'Notifications and replication';
   return (
     <Card title={title} flush actions={add}>
@@ -67,7 +73,7 @@ export function TargetRules({ bucket }: { readonly bucket: string }) {
         {({ rules }) => (
           <Table
             label={title}
-            columns={COLUMNS}
+            columns={columnsFor(targets.map(({ name }) => name))}
             rows={rules}
             rowKey={(rule) => kindOf(rule) + rule.id}
             actions={button}
@@ -75,7 +81,7 @@ export function TargetRules({ bucket }: { readonly bucket: string }) {
           />
         )}
       </Loaded>
-      {adding && <RuleDialog bucket={bucket} targets={targets} onClose={close} />}
+      {adding && <RuleDialog bucket={bucket} targets={targets} onClose={() => setAdding(false)} />}
     </Card>
   );
 }

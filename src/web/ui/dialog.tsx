@@ -1,11 +1,14 @@
 /** Modal dialogs. A dialog is open for as long as it is rendered, and the browser keeps the focus inside it. */
 import type { ComponentChildren } from 'preact';
-import { useId, useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { useEffect, useId, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { Button } from './button.js';
 import { TextField } from './field.js';
-import { errorText } from './format.js';
+import { FormErrorContext, placeError, type FormError } from './form-error.js';
+import { errorMessage } from './format.js';
 import { Notice } from './indicators.js';
-import { ObservableValue, useStore } from './load.js';
+import { announceChange, ObservableValue, useStore } from './load.js';
+import { useRoute } from './router.js';
+import { toast } from './toast.js';
 
 interface DialogProps {
   readonly title: string;
@@ -23,6 +26,12 @@ export function Dialog({
 }: DialogProps & { readonly footer?: ComponentChildren }) {
   const element = useRef<HTMLDialogElement>(null);
   const id = useId();
+  const route = useRoute();
+  const [firstRoute] = useState(route);
+  // After Back, the dialog would act on something that the page no longer shows.
+  useEffect(() => {
+    if (route !== firstRoute) onClose();
+  }, [route]);
   useLayoutEffect(() => {
     const dialog = element.current;
     const opener = document.activeElement;
@@ -59,7 +68,10 @@ interface FormDialogProps extends DialogProps {
   readonly danger?: boolean;
   /** Disables the submit button. */
   readonly disabled?: boolean;
-  /** The dialog calls `onClose` once this resolves. If it throws, the dialog stays open and shows the error. */
+  /**
+   * The dialog calls `onClose` once this resolves, unless it resolves with false. If it throws, the dialog stays open
+   * and shows the error beside its field.
+   */
   readonly onSubmit: () => unknown;
 }
 
@@ -72,17 +84,21 @@ export function FormDialog({
   ...dialog
 }: FormDialogProps) {
   const [busy, setBusy] = useState(false);
-  const [error, setError] = useState<string | undefined>(undefined);
-  const submit = async () => {
+  const [error, setError] = useState<FormError | undefined>(undefined);
+  const submit = async (form: HTMLFormElement) => {
     setBusy(true);
     setError(undefined);
     try {
-      await onSubmit();
-      dialog.onClose();
+      const result = await onSubmit();
+      if (result !== false) dialog.onClose();
     } catch (thrown) {
-      setError(errorText(thrown));
+      const placed = placeError(form, thrown);
+      setError(placed);
+      document.getElementById(placed.controlId ?? '')?.focus();
+      if (!form.isConnected) toast(errorMessage(thrown), 'danger');
     }
     setBusy(false);
+    announceChange();
   };
   return (
     <Dialog {...dialog}>
@@ -90,11 +106,11 @@ export function FormDialog({
         class="stack"
         onSubmit={(event) => {
           event.preventDefault();
-          if (!busy && !disabled) void submit();
+          if (!busy && !disabled) void submit(event.currentTarget);
         }}
       >
-        {children}
-        {error !== undefined && <Notice tone="danger">{error}</Notice>}
+        <FormErrorContext.Provider value={error}>{children}</FormErrorContext.Provider>
+        {error !== undefined && error.controlId === undefined && <Notice tone="danger">{error.content}</Notice>}
         <div class="dialog-footer">
           <Button onClick={dialog.onClose}>Cancel</Button>
           <Button type="submit" variant={danger ? 'danger' : 'primary'} busy={busy} disabled={disabled}>
@@ -116,40 +132,45 @@ interface Question {
   readonly danger?: boolean;
   /** A name that the user must type first. */
   readonly typed?: string;
+  /** The action. Its error stays in the dialog. */
+  readonly run: () => Promise<unknown>;
+  /** The message of its success. */
+  readonly done?: string;
 }
 
-type OpenQuestion = Question & { readonly id: number; readonly answer: (confirmed: boolean) => void };
-
-const openQuestion = new ObservableValue<OpenQuestion | undefined>(undefined);
+const openQuestion = new ObservableValue<(Question & { readonly id: number }) | undefined>(undefined);
 let lastId = 0;
 
-/** Asks before a destructive action, and resolves to whether the user agreed. */
-export function confirm(question: Question): Promise<boolean> {
-  openQuestion.value?.answer(false);
-  return new Promise((resolve) => {
-    lastId++;
-    const id = lastId;
-    const answer = (confirmed: boolean) => {
-      if (openQuestion.value?.id === id) openQuestion.set(undefined);
-      resolve(confirmed);
-    };
-    openQuestion.set({ ...question, id, answer });
-  });
+/** Asks before a destructive action, and runs it if the user agrees. */
+export function confirm(question: Question): void {
+  lastId++;
+  openQuestion.set({ ...question, id: lastId });
 }
 
-function Confirmation({ title, message, confirmLabel, danger = true, typed, answer }: OpenQuestion) {
+function Confirmation({
+  id,
+  title,
+  message,
+  confirmLabel,
+  danger = true,
+  typed,
+  run,
+  done,
+}: Question & { id: number }) {
   const [text, setText] = useState('');
+  const submit = async () => {
+    await run();
+    if (done !== undefined) toast(done);
+  };
   return (
     <FormDialog
       title={title}
       submitLabel={confirmLabel}
       danger={danger}
       disabled={typed !== undefined && text !== typed}
-      onSubmit={() => {
-        answer(true);
-      }}
+      onSubmit={submit}
       onClose={() => {
-        answer(false);
+        if (openQuestion.value?.id === id) openQuestion.set(undefined);
       }}
     >
       <div>{message}</div>

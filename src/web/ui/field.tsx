@@ -1,9 +1,14 @@
 /** Labelled form fields. Each takes its `value` and reports a new one to `onChange`. */
 import type { ComponentChildren } from 'preact';
-import { useId, useState } from 'preact/hooks';
+import { useContext, useId, useState } from 'preact/hooks';
+import { FormErrorContext } from './form-error.js';
 
 interface FieldProps<Value> {
   readonly label: string;
+  /** The field of the request that gets the value. An error about it is shown here. */
+  readonly name?: string;
+  /** The option of the command that does the same. A message that names it shows the label instead. */
+  readonly option?: string;
   /** Leaves the label to screen readers, as for a search box. */
   readonly hideLabel?: boolean;
   readonly hint?: ComponentChildren;
@@ -19,22 +24,33 @@ interface TextProps extends FieldProps<string> {
   readonly mono?: boolean;
 }
 
-/** Keeps the values of a form. `field` returns the `value` and `onChange` of one. */
-export function useForm<Form extends object>(empty: Form) {
-  const [form, setForm] = useState(empty);
-  const field = <Name extends keyof Form>(key: Name) => ({
-    value: form[key],
-    onChange: (value: Form[Name]) => setForm((last) => ({ ...last, [key]: value })),
+/**
+ * Keeps the values of a form. `field` returns the properties of one. `changes` has only the values that the user has
+ * changed, so that saving them undoes nothing that somebody else has changed meanwhile.
+ */
+export function useForm<Form extends object>(initial: Form) {
+  const [first] = useState(initial);
+  const [form, setForm] = useState(initial);
+  const field = <Name extends keyof Form & string>(name: Name) => ({
+    name,
+    value: form[name],
+    onChange: (value: Form[Name]) => setForm((last) => ({ ...last, [name]: value })),
   });
-  return { form, field };
+  const changed = Object.entries(form).filter(([name, value]) => value !== first[name as keyof Form]);
+  return { form, field, changes: Object.fromEntries(changed) as Partial<Form> };
 }
 
 /** Returns the attributes that tie a control to its label and hint, and a function that puts these around it. */
-function useField<Value>({ label, hideLabel = false, hint, error, required, disabled }: FieldProps<Value>) {
+function useField<Value>(props: FieldProps<Value>) {
+  const { label, name, option, hideLabel = false, hint, required, disabled } = props;
   const id = useId();
+  const refusal = useContext(FormErrorContext);
+  const error = props.error ?? (refusal?.controlId === id ? refusal.content : undefined);
   const note = error ?? hint;
   const attributes = {
     id,
+    name,
+    'data-option': option,
     required,
     disabled,
     'aria-invalid': error !== undefined,
@@ -47,7 +63,11 @@ function useField<Value>({ label, hideLabel = false, hint, error, required, disa
       </label>
       {control}
       {note !== undefined && (
-        <p id={`${id}-note`} class={error === undefined ? 'hint' : 'field-error'}>
+        <p
+          id={`${id}-note`}
+          class={error === undefined ? 'hint' : 'field-error'}
+          role={error === undefined ? undefined : 'alert'}
+        >
           {note}
         </p>
       )}

@@ -1,4 +1,5 @@
 /** Numbers, times and errors as the console words them. Sizes and durations read as on the command line. */
+import { plainMessage } from '../../frontend/console/api/remedies.js';
 import { browserNowMs } from './clock.js';
 
 export { plural } from '../../base/plural.js';
@@ -28,14 +29,21 @@ export function formatAgo(seconds: number): string {
 }
 
 /** Gives a message a capital letter and a full stop. */
-export function sentence(text: string): string {
+export function punctuated(text: string): string {
   const capitalised = text.replace(/^[a-z](?=[a-z]* )/, (letter) => letter.toUpperCase());
   return /[.!?]$/.test(capitalised) ? capitalised : `${capitalised}.`;
 }
 
-/** Returns an error's message, followed by its hint if it has one. */
-export function errorText(error: unknown): string {
+/** Returns an error's message, followed by its hint if it has one. `Message` or a toast must show it. */
+export function errorMessage(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
-  const hint = 'hint' in error && typeof error.hint === 'string' && error.hint !== '' ? ` ${sentence(error.hint)}` : '';
-  return sentence(error.message) + hint;
+  const hint =
+    'hint' in error && typeof error.hint === 'string' && error.hint !== '' ? ` ${punctuated(error.hint)}` : '';
+  return punctuated(error.message) + hint;
 }
+
+/** Returns a message of the daemon for a place without links. */
+export const sentence = (text: string): string => plainMessage(punctuated(text));
+
+/** Returns an error for a place without links. */
+export const errorText = (error: unknown): string => plainMessage(errorMessage(error));

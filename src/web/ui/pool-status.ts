@@ -23,6 +23,16 @@ export const WholeStatus = createContext<LoadedData<ClusterStatus | undefined> |
 
 export const useIsCluster = (): boolean => useContext(WholeStatus) !== undefined;
 
+/** Returns a function that converts a typed path, which may be one of the mount, into a path from the pool's root. */
+export function usePoolPath(): (typed: string) => string {
+  const mountpoint = usePoolStatus().data?.mountpoint ?? undefined;
+  return (typed) => {
+    const path = typed.trim();
+    const isInMount = mountpoint !== undefined && `${path}/`.startsWith(`${mountpoint}/`);
+    return isInMount ? path.slice(mountpoint.length) || '/' : path;
+  };
+}
+
 interface Look {
   readonly label: string;
   readonly tone: Tone;
@@ -48,6 +58,7 @@ const DISK_STATES: Readonly<Record<ShownDiskState, Look>> = {
 
 /** Returns the label and the colour of a disk's state. */
 export function diskLook(disk: DiskReport): Look {
+  if (disk.is_drained === true && disk.state === 'draining') return { label: 'Drained', tone: 'good' };
   return disk.taken_offline === true && disk.state === 'offline'
     ? { label: 'Taken offline', tone: 'warning' }
     : DISK_STATES[disk.state];

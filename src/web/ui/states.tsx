@@ -1,9 +1,11 @@
 /** What a page shows in place of data: the empty, loading and error states. */
 import type { ComponentChildren } from 'preact';
+import { ApiError } from '../api/client.js';
 import { Button } from './button.js';
-import { errorText } from './format.js';
 import { Icon, type IconName } from './icons.js';
+import { Notice } from './indicators.js';
 import type { LoadedData } from './load.js';
+import { ErrorMessage } from './message.js';
 
 interface EmptyProps {
   readonly icon?: IconName;
@@ -49,7 +51,9 @@ export function ErrorState({
         <Icon name="danger" size={22} />
       </span>
       <strong>{title}</strong>
-      <p class="muted">{errorText(error)}</p>
+      <p class="muted">
+        <ErrorMessage error={error} />
+      </p>
       {retry !== undefined && (
         <div class="row">
           <Button icon="refresh" onClick={retry}>
@@ -69,6 +73,18 @@ export function Loaded<Data>({
   readonly load: LoadedData<Data>;
   readonly children: (data: Data) => ComponentChildren;
 }) {
-  if (load.data !== undefined) return <>{children(load.data)}</>;
-  return load.error === undefined ? <Loading /> : <ErrorState error={load.error} retry={load.reload} />;
+  const { data, error, reload } = load;
+  if (data === undefined) return error === undefined ? <Loading /> : <ErrorState error={error} retry={reload} />;
+  // The shell reports a daemon that cannot be reached.
+  const isOutdated = error instanceof ApiError && error.status !== 0;
+  return (
+    <>
+      {isOutdated && (
+        <Notice tone="warning">
+          This is out of date. <ErrorMessage error={error} />
+        </Notice>
+      )}
+      {children(data)}
+    </>
+  );
 }

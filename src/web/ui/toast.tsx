@@ -1,10 +1,11 @@
 /** Short messages about the outcome of an action. */
 import { Button } from './button.js';
 import { after } from './clock.js';
-import { errorText } from './format.js';
+import { errorMessage } from './format.js';
 import { Icon } from './icons.js';
 import { toneIcon, type Tone } from './indicators.js';
-import { ObservableValue, useStore } from './load.js';
+import { announceChange, ObservableValue, useStore } from './load.js';
+import { Message } from './message.js';
 
 /** More toasts would cover a phone's screen. */
 const TOASTS_MAX = 3;
@@ -21,7 +22,7 @@ function dismiss(id: number): void {
 }
 
 /** @param stays the message stays until it is dismissed */
-export function toast(message: string, tone: Tone = 'good', stays = tone === 'danger'): void {
+export function toast(message: string, tone: Tone = 'good', stays = tone === 'danger' || tone === 'warning'): void {
   lastId++;
   const id = lastId;
   toasts.set([...toasts.value, { id, message, tone }].slice(-TOASTS_MAX));
@@ -37,8 +38,10 @@ export async function runWithToast(action: () => Promise<unknown>, done?: string
   try {
     await action();
   } catch (error) {
-    toast(errorText(error), 'danger');
+    toast(errorMessage(error), 'danger');
     return false;
+  } finally {
+    announceChange();
   }
   if (done !== undefined) toast(done);
   return true;
@@ -51,7 +54,9 @@ export function Toasts() {
       {useStore(toasts).map(({ id, message, tone }) => (
         <div key={id} class={`toast tone-${tone}`}>
           <Icon name={toneIcon(tone)} size={18} />
-          <p class="grow">{message}</p>
+          <p class="grow">
+            <Message text={message} />
+          </p>
           <Button
             variant="ghost"
             small

@@ -24,7 +24,7 @@ export function undoSentences({ replaced = 0, skipped = 0, undo = [] }: Replaced
   if (skipped > 0) sentences.push(`It left ${plural(skipped, 'present file')} in place.`);
   if (replaced > 0) sentences.push(`It replaced ${plural(replaced, 'file')}.`);
   for (const { snapshot, path } of undo) {
-    sentences.push(`To undo that within ${UNDO_DAYS} days, restore ${path} from the snapshot "${snapshot}".`);
+    sentences.push(`For ${UNDO_DAYS} days, the snapshot "${snapshot}" keeps what ${path} had before.`);
   }
   return sentences;
 }

@@ -60,6 +60,7 @@ await t.test('parts may be repeated, and the file appears only when it is comple
   t.notOk(await exists(pool.at('big')));
   await part(9 * MiB, big.length);
   await files.call('POST', 'finish', { id });
+  await t.resolves(files.call('POST', 'finish', { id }), 'a browser that has lost the answer may ask again');
   t.ok((await readFile(pool.at('big'))).equals(big));
   t.same(
     await files.read('big', {}, { range: `bytes=${8 * MiB - 3}-${8 * MiB + 3}` }),
@@ -84,16 +85,15 @@ await t.test(
 );
 
 await t.test('listings have pages and a filter, also in a snapshot, and a tree is removed in steps', async (t) => {
-  const names = Array.from({ length: 260 }, (_, at) => `f${String(at).padStart(3, '0')}`);
+  const names = Array.from({ length: 520 }, (_, at) => `f${String(at).padStart(3, '0')}`);
   await mkdir(pool.at('many/sub'), { recursive: true });
   await Promise.all([...names, 'sub/last'].map((name) => writeFile(pool.at('many', name), name)));
   await files.control({ verb: 'snapshot-create', name: 'before' });
   const check = async (more: Record<string, string>): Promise<void> => {
     const first = await files.list('many', more);
     const second = await files.list('many', { ...more, after: first.next ?? '' });
-    const third = await files.list('many', { ...more, after: second.next ?? '' });
     t.same(
-      [[...first.entries, ...second.entries, ...third.entries].map(({ name }) => name), third.next],
+      [[...first.entries, ...second.entries].map(({ name }) => name), second.next],
       [[...names, 'sub'], undefined],
     );
     t.same(
@@ -104,7 +104,7 @@ await t.test('listings have pages and a filter, also in a snapshot, and a tree i
   };
   await check({});
   await t.rejects(files.call('DELETE', 'entry', { path: 'many', ino: 1 }), { code: 'ESTALE' });
-  t.same(await files.remove('many'), [256, 7]);
+  t.same(await files.remove('many'), [256, 256, 11]);
   t.notOk(await exists(pool.at('many')));
   await check({ snapshot: 'before' });
   t.ok((await files.read('big', { snapshot: 'before' })).equals(big));

@@ -27,3 +27,15 @@ export async function choose(page: Page, name: string, action: string): Promise<
   await button(page, `Actions for ${name}`).click();
   await button(page, action).click();
 }
+
+/** Fills in the fields of the topmost dialog, by their labels, and presses its button. */
+export async function submit(page: Page, fields: Record<string, string>, label: string): Promise<void> {
+  for (const [name, value] of Object.entries(fields)) {
+    const control = dialog(page).getByLabel(name, { exact: true });
+    const isSelect = await control.evaluate((element: { localName: string }) => element.localName === 'select');
+    await (isSelect ? control.selectOption(value) : control.fill(value));
+  }
+  await button(dialog(page), label).last().click();
+}
+
+export const row = (page: Page, hasText: RegExp): Locator => page.getByRole('row').filter({ hasText });

@@ -67,7 +67,7 @@ t.test('the overview explains a pool that fills up', needsChromium, async (t) =>
   const full = entry('The pool is full');
   await full.getByText(/^3\d\.\d MiB$/).waitFor();
   t.match(await full.textContent(), /Present files\d+.*MiBSnapshots and older versions3\d\.\d MiB/);
-  t.match(await full.textContent(), `ostraka snapshot purge ${pool.name} PATH`);
+  t.match(await full.textContent(), 'Remove one folder from all snapshots');
   t.equal(await full.getByRole('link', { name: 'See the space by folder' }).getAttribute('href'), '#/space');
   await checkAccessibility(t, page, 'overview-full');
   await screenshots(page, 'overview-full');

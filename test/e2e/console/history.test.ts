@@ -77,14 +77,26 @@ t.test('the history of a pool', { skip: needsChromium.skip || (await lacking()) 
     t.equal(await readFile(pool.at('letters', 'notes.txt'), 'utf8'), 'tuesday');
     await page.getByLabel('Restore to').selectOption('place');
     await button(dialog(page).last(), 'Restore').last().click();
-    await page.getByText(/It replaced 1 file\. To undo that .* "before-restore-/).waitFor();
+    await page.getByText(/It replaced 1 file\. For 14 days, the snapshot "before-restore-/).waitFor();
     await page.keyboard.press('Escape');
+    await button(page, 'Undo').click();
+    await button(dialog(page), 'Undo').click();
+    await page
+      .getByRole('region', { name: /^Undo of/ })
+      .getByText('It was restored.')
+      .waitFor();
+    t.equal(await readFile(pool.at('letters', 'notes.txt'), 'utf8'), 'tuesday');
   });
 
   await t.test('a snapshot says what was purged from it', async (t) => {
-    await pool.ostraka(['snapshot', 'purge', pool.name, `/downloads/${MARKUP}`, '--yes']);
+    await visit(page, '#/space/downloads');
+    await choose(page, MARKUP, 'Purge from snapshots');
+    await dialog(page).getByText('frees 2.0 MiB').waitFor();
+    await page.getByLabel('Type purge to confirm').fill('purge');
+    await button(dialog(page), 'Purge').click();
+    await page.getByText('The purge has begun.').waitFor();
     await visit(page, '#/snapshots');
-    await rowsOf('Snapshots').first().getByText('1 path purged').waitFor();
+    await rowsOf('Snapshots').last().getByText('1 path purged').waitFor();
     await page.getByRole('link', { name: 'monday', exact: true }).click();
     t.match(await page.getByText('was purged from this snapshot').innerText(), `/downloads/${MARKUP} was purged`);
   });

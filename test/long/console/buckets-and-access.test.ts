@@ -153,8 +153,8 @@ async function policies(t: Test, page: Page): Promise<void> {
   await visit(page, '#/access/policies');
   await press(page, 'Create a policy');
   await fill(page, 'Name', 'see-photos');
-  const document = page.getByLabel('Policy document');
-  await document.fill((await document.inputValue()).replaceAll('my-bucket', 'photos'));
+  await page.getByRole('dialog').getByLabel('Bucket').selectOption('photos');
+  await press(page, 'Start with reading it');
   await submit(page, 'Save the policy');
   await see(page, 'attached to no group');
   await inspect(t, page, 'policy');

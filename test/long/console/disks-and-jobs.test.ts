@@ -132,10 +132,8 @@ async function pausesWhenHidden(t: Test, rig: ConsoleRig): Promise<void> {
   }`);
   await page.clock.runFor(60_000);
   t.equal(await page.evaluate('sent'), 0);
-  t.ok(
-    await page.evaluate(`delete document.hidden, document.dispatchEvent(new Event('visibilitychange')), sent > 0`),
-    'polling resumes',
-  );
+  await page.evaluate(`delete document.hidden, document.dispatchEvent(new Event('visibilitychange'))`);
+  t.ok(await page.evaluate('sent > 0'), 'polling resumes');
 }
 
 t.test('disks and jobs in the console', needsChromium, async (t) => {

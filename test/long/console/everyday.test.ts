@@ -160,27 +160,4 @@ await t.test('everyday work', { ...needsChromium, timeout: 600_000 }, async (t) 
     t.same(await readdir(pool.at('back')), ['film']);
     await screenshots(page, 'backup-damage');
   });
-
-  await t.test('the browser asks before it leaves a run, which can be stopped', async (t) => {
-    await writeFile(pool.at('large'), randomBytes(4 * MiB));
-    await pool.ostraka([
-      'backup',
-      'add',
-      pool.name,
-      'slow',
-      '--to',
-      join(pool.root, 'slow'),
-      '--unencrypted',
-      '--limit',
-      '4K',
-    ]);
-    await visit(page, '#/backups');
-    await choose(page, 'slow', 'Run now');
-    await page.getByText('Closing or reloading this tab stops it.').waitFor();
-    const [question] = await Promise.all([page.waitForEvent('dialog'), page.close({ runBeforeUnload: true })]);
-    t.equal(question.type(), 'beforeunload');
-    await question.dismiss();
-    await button(page, 'Stop').click();
-    await page.getByText('You have stopped it.').waitFor();
-  });
 });

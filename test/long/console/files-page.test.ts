@@ -48,11 +48,11 @@ await t.test('the Files page', needsChromium, async (t) => {
       await dialog(page).getByLabel('Name').fill('many');
       await page.keyboard.press('Enter');
       await entry(page, 'many').waitFor();
-      for (let at = 200; at < 310; at++) await writeFile(pool.at(`docs/many/${at}`), '');
+      for (let at = 100; at < 310; at++) await writeFile(pool.at(`docs/many/${at}`), '');
       await entry(page, 'many').click();
       await button(page, 'Show more').click();
       await entry(page, '309').waitFor();
-      t.equal(await page.locator('tbody tr').count(), 110);
+      t.equal(await page.locator('tbody tr').count(), 210);
       await page.getByRole('searchbox').fill('30');
       await until('the filter applies', async () => (await page.locator('tbody tr').count()) === 10);
 

@@ -103,7 +103,7 @@ await t.test('the Files page', needsChromium, async (t) => {
     await screenshots(page, 'files-snapshot');
     await button(page, 'Restore note.txt').click();
     await button(dialog(page), 'Restore').click();
-    await page.getByText('"note.txt" was restored.').waitFor();
+    await page.getByRole('region', { name: 'Restore of "note.txt"' }).getByText('It was restored.').waitFor();
     t.equal(await text('home/album/note.txt'), 'newer');
   });
 

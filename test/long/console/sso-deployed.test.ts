@@ -2,59 +2,24 @@
  * Single sign-on as it is deployed: behind a proxy that ends TLS, after a recovery, and while strangers wait for a
  * provider that hangs.
  */
-import { once } from 'node:events';
-import { mkdir, readFile, rm } from 'node:fs/promises';
-import { request } from 'node:http';
-import { createServer } from 'node:https';
-import type { AddressInfo } from 'node:net';
+import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ListBucketsCommand } from '@aws-sdk/client-s3';
-import t, { type Test } from 'tap';
+import t from 'tap';
 import type { ConsoleReport } from '../../../src/admin/monitoring/api/server-report.js';
 import { needsChromium, openBrowser } from '../../e2e/console/rig.js';
 import { CLIENT, FakeProvider } from '../../frontend/s3/sso/fake-provider.js';
 import { RealProvider, signInAs } from '../../frontend/s3/sso/real-provider.js';
 import { replyOf, type StsReply } from '../../frontend/s3/sts/fixture.js';
 import { until } from '../../support/pool.js';
-import { run } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';
+import { startProxy } from './proxy.js';
 
 const STRANGERS = 300;
 
 async function exchange({ endpoint }: S3Pool, token: string): Promise<StsReply> {
   const body = new URLSearchParams({ Action: 'AssumeRoleWithWebIdentity', WebIdentityToken: token });
   return replyOf(await fetch(endpoint, { method: 'POST', body }));
-}
-
-/** Returns the proxy's origin. */
-async function startProxy(t: Test, folder: string, upstream: URL): Promise<string> {
-  const key = join(folder, 'proxy-key');
-  const cert = join(folder, 'proxy-cert');
-  await run('openssl', [
-    'req',
-    '-x509',
-    '-newkey',
-    'rsa:2048',
-    '-nodes',
-    '-subj',
-    '/CN=proxy',
-    '-keyout',
-    key,
-    '-out',
-    cert,
-  ]);
-  const server = createServer({ key: await readFile(key), cert: await readFile(cert) }, (incoming, response) => {
-    const headers = { ...incoming.headers, 'x-forwarded-proto': 'https', 'x-forwarded-for': '127.0.0.1' };
-    const outgoing = request(upstream, { path: incoming.url, method: incoming.method, headers }, (answer) =>
-      answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers)),
-    );
-    incoming.pipe(outgoing.on('error', () => response.destroy()));
-  }).listen(0, '127.0.0.1');
-  t.teardown(() => {
-    server.close().closeAllConnections();
-  });
-  await once(server, 'listening');
-  return `https://127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
 t.test(

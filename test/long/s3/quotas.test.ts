@@ -2,7 +2,7 @@
  * Tests the quotas of buckets, S3 users, uids and gids on a real pool: through the command, the mount, S3, the metrics
  * and the console.
  */
-import { chmod, chown, mkdir, writeFile } from 'node:fs/promises';
+import { chmod, chown, mkdir, truncate, writeFile } from 'node:fs/promises';
 import { CopyObjectCommand, DeleteObjectCommand, PutObjectCommand, type S3Client } from '@aws-sdk/client-s3';
 import { createPresignedPost } from '@aws-sdk/s3-presigned-post';
 import t from 'tap';
@@ -36,7 +36,7 @@ await t.test('a bucket and an S3 user', async (t) => {
   });
   await text('quota set --user ann --bytes 2M');
   t.equal(await put(ann, 'photos', 'a', 2 * MiB - 1000), 'stored');
-  t.match(await put(ann, 'scans', 'b', MiB), /QuotaExceeded.*user "ann" allows 2097152 bytes/);
+  t.match(await put(ann, 'scans', 'b', MiB), /QuotaExceeded.*user "ann" allows 2\.0 MiB/);
   t.match(
     await outcome(ann.send(new CopyObjectCommand({ Bucket: 'scans', Key: 'c', CopySource: 'photos/a' }))),
     /user "ann"/,
@@ -71,6 +71,8 @@ await t.test('a uid and a gid, also after a kill', async (t) => {
   const append = ['if=/dev/zero', `of=${pool.at('shared', 'old')}`, 'bs=1M', 'count=2', 'oflag=append', 'conv=notrunc'];
   t.match((await run('dd', append, { mayFail: true })).stderr, /Disk quota exceeded/);
   t.match((await run('chown', ['1:1', pool.at('scans', 'b')], { mayFail: true })).stderr, /Disk quota exceeded/);
+  await truncate(pool.at('shared', 'old'), MiB);
+  await text('sync');
   await pool.kill9();
   await pool.mount();
   t.match([await shown('--uid 1'), await shown('--gid 1')], [{ bytes_used: MiB }, { inodes_used: 1 }]);

@@ -30,7 +30,7 @@ t.test('the console manages targets and rules', { ...needsChromium, timeout: 600
   await dialog.getByRole('button', { name: 'Add', exact: true }).click();
   await row(/indexer.*Up to date/);
   await choose('Test');
-  await page.getByText('The target has answered.').waitFor();
+  await page.getByText('The target has answered.').last().waitFor();
 
   await visit(page, '#/buckets/site');
   await page.getByRole('button', { name: 'Send changes' }).click();

@@ -4,6 +4,7 @@ import { hostname } from 'node:os';
 import MailComposer from 'nodemailer/lib/mail-composer';
 import SMTPConnection from 'nodemailer/lib/smtp-connection';
 import { systemClock } from '../../../base/async/clock.js';
+import { withoutOpenSslRecord } from '../../../base/crypto/authorities.js';
 import { OperatingError } from '../../../base/errors.js';
 import { ADDRESS_ATTEMPT_MS } from '../../../base/net/limits.js';
 import { serverIdentityOptions, createTrustContext } from '../../../base/net/trust.js';
@@ -66,7 +67,8 @@ export async function sendBySmtp(server: SmtpServer, mail: Mail, signal: AbortSi
   await new Promise<void>((resolve, reject) => {
     const fail = (reason: string): void => {
       const shown = password === undefined ? reason : reason.replaceAll(password, '…');
-      reject(new OperatingError('EIO', printable(shown.trim().slice(0, SMTP_REASON_CHARACTERS_MAX))));
+      const plain = withoutOpenSslRecord(shown).trim();
+      reject(new OperatingError('EIO', printable(plain.slice(0, SMTP_REASON_CHARACTERS_MAX))));
     };
     const unlessFailed = (next: () => void) => (error?: Error | null) => (error ? fail(error.message) : next());
     const abort = (): void => fail('the delivery was interrupted');

@@ -150,6 +150,7 @@ export const diskReportSchema = v.object({
   ),
   present: about('Whether the disk can be read now.', flag),
   reason: about('Why it is offline.', v.nullable(text)),
+  is_drained: about('Present if a drain has moved all shards off the disk.', v.optional(flag)),
   taken_offline: about('The operator took it offline with `disk offline`.', v.optional(flag)),
   rebuild: about(
     'Present for a data disk of an open pool that has gone out of use unplanned.',

@@ -24,7 +24,7 @@ export interface AuditLogOptions {
   readonly cipher?: MessageCipher | undefined;
   /** The setting `audit-size`. With 0, requests are not recorded. */
   readonly sizeBytes: () => number;
-  readonly keyExists: (id: string) => boolean;
+  readonly userOfKey: (id: string) => string | undefined;
 }
 
 export class AuditLog implements RequestAudit {
@@ -64,7 +64,7 @@ export class AuditLog implements RequestAudit {
 
   record(request: EndedRequest): void {
     if (this.#options.sizeBytes() === 0) return;
-    const line = requestLine(request, timeText(this.#options.clock.now()), this.#options.keyExists);
+    const line = requestLine(request, timeText(this.#options.clock.now()), this.#options.userOfKey);
     const { deletions } = request.notes;
     if (deletions === undefined) {
       this.#queues[line.kind].add(requestText(line));

@@ -54,7 +54,11 @@ const equalsInAnyCase = (value: unknown, text: string): boolean =>
 export function matchesAuditFilter(filter: AuditFilter, line: FoundLine): boolean {
   const { user, accessKey, operation, address, requestId } = filter;
   const details = asFields(line.details);
-  if (!allows(user, (name) => [line.user, line.sudo_user, details.user, details.users].flat().includes(name))) {
+  if (
+    !allows(user, (name) =>
+      [line.user, line.claimed_user, line.sudo_user, details.user, details.users].flat().includes(name),
+    )
+  ) {
     return false;
   }
   const keys = [line.access_key, line.claimed_key, line.session_key, details.access_key, details.old_key];

@@ -38,6 +38,8 @@ export interface AuditLine {
   readonly pid?: number | undefined;
   readonly access_key?: string | undefined;
   readonly claimed_key?: string | undefined;
+  /** The user of that key. */
+  readonly claimed_user?: string | undefined;
   readonly session_key?: string | undefined;
   readonly role?: string | undefined;
   readonly session?: string | undefined;

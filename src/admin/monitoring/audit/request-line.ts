@@ -24,7 +24,11 @@ function resultOf({ status, error, complete }: EndedRequest): AuditResult {
   return error === undefined && status < 400 ? 'ok' : 'failed';
 }
 
-export function requestLine(request: EndedRequest, time: string, keyExists: (id: string) => boolean): AuditLine {
+export function requestLine(
+  request: EndedRequest,
+  time: string,
+  userOfKey: (id: string) => string | undefined,
+): AuditLine {
   const { notes, claimedKeyId } = request;
   const { identity, requested } = notes;
   const session = identity?.session;
@@ -35,6 +39,7 @@ export function requestLine(request: EndedRequest, time: string, keyExists: (id:
     bucket = bucket.replace(QUERY_IN_PATH, '…');
     key = key.replace(QUERY_IN_PATH, '…');
   }
+  const claimedUser = claimedKeyId === undefined ? undefined : userOfKey(claimedKeyId);
   const refused = result === 'denied' || result === 'throttled';
   return {
     time,
@@ -43,7 +48,8 @@ export function requestLine(request: EndedRequest, time: string, keyExists: (id:
     address: bounded(request.address, NAME_LENGTH_MAX),
     user: bounded(identity?.person?.shownName ?? identity?.user.name ?? notes.tokenUser, TEXT_LENGTH_MAX),
     access_key: identity?.keyId,
-    claimed_key: claimedKeyId !== undefined && keyExists(claimedKeyId) ? claimedKeyId : undefined,
+    claimed_key: claimedUser === undefined ? undefined : claimedKeyId,
+    claimed_user: claimedUser,
     session_key: session?.keyId ?? requested?.keyId,
     role: session?.role?.name ?? requested?.role,
     session: bounded(session?.role?.session ?? requested?.session, NAME_LENGTH_MAX),
@@ -81,6 +87,7 @@ export function requestText(line: AuditLine): string {
     field(',"user":', line.user) +
     field(',"access_key":', line.access_key) +
     field(',"claimed_key":', line.claimed_key) +
+    field(',"claimed_user":', line.claimed_user) +
     field(',"session_key":', line.session_key) +
     field(',"role":', line.role) +
     field(',"session":', line.session) +

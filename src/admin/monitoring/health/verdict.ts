@@ -448,7 +448,7 @@ function* dataProblems(open: OpenPoolFacts): Generator<HealthProblem> {
     yield problem(
       'check-damage',
       'degraded',
-      `A check found ${faults} not repaired. Run "ostraka check" with the same options, or with --repair`,
+      `A check found ${faults} not repaired. Run "ostraka check" with the same options, or "ostraka check --repair"`,
     );
   }
   if (open.s3Failure !== undefined) {

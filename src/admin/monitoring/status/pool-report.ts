@@ -355,7 +355,7 @@ function examine(
   if (probe?.outcome === 'failed') unanswered = probe.error.message;
   else if (probe?.outcome === 'late') unanswered = 'it did not answer in time';
   return {
-    report,
+    report: emptied.has(member.number) ? { ...report, is_drained: true } : report,
     readOnly: each.readOnly || answer?.fileSystem?.readOnly === true,
     unanswered,
     harmfulSetting: answer?.harmfulSetting,

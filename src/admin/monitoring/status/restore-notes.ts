@@ -14,7 +14,7 @@ export function restoreNotes({ namespace }: Pool): string[] {
   }
   if (interrupted > 0) {
     notes.push(
-      `${plural(interrupted, 'restore was', 'restores were')} interrupted; see "ostraka backup list". Repeat the command, or free its space with "ostraka receive POOL --into DIR --abort".`,
+      `${plural(interrupted, 'restore was', 'restores were')} interrupted; see "ostraka backup list". Repeat it, or free its space with "ostraka receive POOL --into DIR --abort".`,
     );
   }
   return notes;

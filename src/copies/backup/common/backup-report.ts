@@ -129,6 +129,7 @@ export const mirrorReportSchema = v.object({
   ),
   received_at: v.nullable(count),
   transfer: about('`incomplete` is running or can be resumed.', v.nullable(v.picklist(['incomplete', 'applying']))),
+  is_restore: about('Present for an unfinished restore, whose directory is no mirror afterwards.', v.optional(flag)),
   failure: about('Why received changes cannot be applied. The mirror shows the old state meanwhile.', v.nullable(text)),
 });
 export type MirrorReport = Infer<typeof mirrorReportSchema>;

@@ -24,7 +24,7 @@ export async function findAbsentPaths({ backupContext, backup }: BackupRun, snap
     if (row !== undefined && isDirectory(row.mode)) continue;
     absent.push(shown(path));
     if (absent.length < paths.length) continue;
-    const hint = 'Give the present directories to "ostraka backup set --path".';
+    const hint = 'Choose the present directories with "ostraka backup set --path".';
     if (row !== undefined) refuse('ENOTDIR', `"${shown(path)}" is not a directory any more`, hint);
     refuse('ENOENT', `the pool has no ${quotedPaths(absent)} any more`, hint);
   }

@@ -1,5 +1,5 @@
 /** Sorts the failures of requests into operating errors, and says which of them are worth another attempt. */
-import { isTlsFailure } from '../../../base/crypto/authorities.js';
+import { isTlsFailure, withoutOpenSslRecord } from '../../../base/crypto/authorities.js';
 import { OperatingError, type ErrnoName } from '../../../base/errors.js';
 import { LOST_OBJECT_MESSAGE } from '../../../base/subcodes.js';
 
@@ -92,7 +92,8 @@ export function storeFailure(thrown: unknown, disk: string): OperatingError {
   if (isTlsFailure(code)) {
     const hint =
       'Check that the endpoint uses TLS under this name. For a private certificate authority, add "&ca=FILE" to the address.';
-    return new StoreError('ENOTCONN', `the TLS connection to the store failed: ${message}`, { disk, hint });
+    const reason = withoutOpenSslRecord(message);
+    return new StoreError('ENOTCONN', `the TLS connection to the store failed: ${reason}`, { disk, hint });
   }
   return new StoreError('EIO', `a request to the store failed: ${message || name}`, { disk, transience: 'failed' });
 }

@@ -145,7 +145,7 @@ export class InodeCopier {
     ctime: Time,
   ): Promise<string | undefined> {
     let row = await change.inode(ino);
-    if (row === undefined || row.links === 0) refuse('ENOENT', `inode ${ino} does not exist any more`);
+    if (row === undefined || row.links === 0) refuse('ENOENT', 'the file does not exist any more');
     const page = async (of: Pick<SavedState, 'scan'>, owner: InodeRow): Promise<Map<string, Buffer>> => {
       const range = { ...xattrRange(owner.ino, REPLACED_XATTRS + 1), start: xattrKey(owner.ino, from) };
       const rows = (owner.flags & INODE_HAS_XATTRS) === 0 ? [] : await of.scan(range);

@@ -102,8 +102,8 @@ export class OldTree {
 
   /** @throws OperatingError ESTALE, EISDIR, EINVAL, ENOKEY */
   async checkOpen(ino: Ino): Promise<void> {
-    const row = (await this.#state.inode(ino)) ?? refuse('ESTALE', `inode ${ino} does not exist any more`);
-    if (!isRegular(row.mode)) refuse(isDirectory(row.mode) ? 'EISDIR' : 'EINVAL', `inode ${ino} is not a regular file`);
+    const row = (await this.#state.inode(ino)) ?? refuse('ESTALE', 'the file does not exist any more');
+    if (!isRegular(row.mode)) refuse(isDirectory(row.mode) ? 'EISDIR' : 'EINVAL', 'the file is not a regular file');
     if (hasCustomerKey(row)) throw needsCustomerKey();
   }
 }

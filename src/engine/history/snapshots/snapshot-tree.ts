@@ -112,7 +112,7 @@ export class SnapshotFiles implements SnapshotTree {
 
   #directory(ino: Ino): Awaitable<InodeRow> {
     return when(this.#row(ino), (row) =>
-      isDirectory(row.mode) ? row : refuse('ENOTDIR', `inode ${ino} is not a directory`),
+      isDirectory(row.mode) ? row : refuse('ENOTDIR', 'a part of the path is not a directory'),
     );
   }
 
@@ -132,7 +132,7 @@ export class SnapshotFiles implements SnapshotTree {
 
   async readlink(ino: Ino): Promise<Buffer> {
     const value = await this.#checked(this.#state.get(symlinkKey(ino)));
-    return Buffer.from(decodeBytes(value ?? refuse('EINVAL', `inode ${ino} is not a symbolic link`), 'symlink'));
+    return Buffer.from(decodeBytes(value ?? refuse('EINVAL', 'the file is not a symbolic link'), 'symlink'));
   }
 
   async readdir(ino: Ino, offset: number, plus: boolean, room: (entry: DirectoryEntry) => boolean): Promise<void> {

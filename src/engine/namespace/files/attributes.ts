@@ -95,8 +95,7 @@ export class AttributeChanges {
   ): Awaitable<void> {
     const changed = this.#metadataStore.change((change) =>
       when(change.inode(ino), (committed) => {
-        const row =
-          committed ?? this.#activeInodes.ghost(ino) ?? refuse('ESTALE', `inode ${ino} does not exist any more`);
+        const row = committed ?? this.#activeInodes.ghost(ino) ?? refuse('ESTALE', 'the file does not exist any more');
         let newMode = mode === undefined ? row.mode : (row.mode & ~PERMISSION_BITS) | (mode & PERMISSION_BITS);
         if (mode === undefined && (uid !== undefined || gid !== undefined)) newMode &= ~privilegesLost(row, caller);
         const updated = changedInode(row, { atime: times?.atime, mtime: times?.mtime, mode: newMode, uid, gid, ctime });

@@ -152,8 +152,8 @@ export class Files {
 
   #openNow(ino: Ino, flags: number, caller: FileCaller): Awaitable<OpenHandle> {
     return this.#options.activeInodes.attach(ino, (active) => {
-      if (isDirectory(active.row.mode)) refuse('EISDIR', `inode ${ino} is a directory`);
-      if (!isRegular(active.row.mode)) refuse('EINVAL', `inode ${ino} is not a regular file`);
+      if (isDirectory(active.row.mode)) refuse('EISDIR', 'the path is a directory');
+      if (!isRegular(active.row.mode)) refuse('EINVAL', 'the file is not a regular file');
       if (hasCustomerKey(active.row)) throw needsCustomerKey();
       this.#options.lockedFiles.checkOpen(active, flags);
       const file = this.#add(active, flags);
@@ -298,8 +298,8 @@ export class Files {
   ): Awaitable<void> {
     const { activeInodes, lockedFiles, committer } = this.#options;
     const attached = activeInodes.attach(ino, (found) => {
-      if (isDirectory(found.row.mode)) refuse('EISDIR', `inode ${ino} is a directory`);
-      if (!isRegular(found.row.mode)) refuse('EINVAL', `inode ${ino} is not a regular file`);
+      if (isDirectory(found.row.mode)) refuse('EISDIR', 'the path is a directory');
+      if (!isRegular(found.row.mode)) refuse('EINVAL', 'the file is not a regular file');
       if (hasCustomerKey(found.row)) throw needsCustomerKey();
       lockedFiles.checkChange(found);
       const file = handle === undefined ? undefined : this.#files.get(handle);

@@ -56,7 +56,7 @@ export async function preallocate(dependencies: Dependencies, active: ActiveInod
   });
   try {
     await metadataStore.change(async (change) => {
-      const row = (await change.inode(active.ino)) ?? refuse('ESTALE', `inode ${active.ino} does not exist any more`);
+      const row = (await change.inode(active.ino)) ?? refuse('ESTALE', 'the file does not exist any more');
       preallocations.add(change, row, range, bytes);
     });
   } finally {

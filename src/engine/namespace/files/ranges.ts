@@ -231,7 +231,7 @@ export class RangeOperations {
   }
 
   async #row(change: MetadataTransaction, active: ActiveInode): Promise<InodeRow> {
-    return (await change.inode(active.ino)) ?? refuse('ESTALE', `inode ${active.ino} does not exist any more`);
+    return (await change.inode(active.ino)) ?? refuse('ESTALE', 'the file does not exist any more');
   }
 
   /**

@@ -161,7 +161,7 @@ export class ActiveInodes {
   #readRow(ino: Ino): Awaitable<InodeRow> {
     return when(this.#metadataStore.inode(ino), (found) => {
       const row = found ?? (ino === this.emptyRoot?.ino ? this.emptyRoot : this.#ghosts.get(ino));
-      if (row === undefined) throw new OperatingError('ESTALE', `inode ${ino} does not exist any more`);
+      if (row === undefined) throw new OperatingError('ESTALE', 'the file does not exist any more');
       return row;
     });
   }
@@ -185,7 +185,7 @@ export class ActiveInodes {
 
   #make(ino: Ino): Awaitable<ActiveInode> {
     return when(this.#metadataStore.inode(ino), (row) => {
-      if (row === undefined) throw new OperatingError('ESTALE', `inode ${ino} does not exist any more`);
+      if (row === undefined) throw new OperatingError('ESTALE', 'the file does not exist any more');
       return this.adopt(row);
     });
   }

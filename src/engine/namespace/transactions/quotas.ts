@@ -12,6 +12,7 @@
  * without quotas pays only for one test of `size` in each transaction.
  */
 import { plural } from '../../../base/plural.js';
+import { formatBytes } from '../../../base/values/readable.js';
 import { INODE_HIDDEN, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import type { QuotaRow } from '../../../metadata/index/schema/quota-row.js';
 import type { FileSystemStatus } from '../api/namespace.js';
@@ -168,7 +169,7 @@ export class Quotas {
 
   error(quota: number, limit: string): QuotaError {
     const bucket = this.buckets?.get(quota);
-    return new QuotaError(bucket === undefined ? `directory ${quota}` : `bucket "${bucket.name}"`, limit);
+    return new QuotaError(bucket === undefined ? 'the directory' : `bucket "${bucket.name}"`, limit);
   }
 
   /**
@@ -329,8 +330,8 @@ export function exceededLimit(
   used: QuotaCount,
   added: QuotaCount,
 ): string | undefined {
-  if (added.bytes > 0 && used.bytes + added.bytes > bytesMax) return plural(bytesMax, 'byte');
-  return added.inodes > 0 && used.inodes + added.inodes > inodesMax ? plural(inodesMax, 'inode') : undefined;
+  if (added.bytes > 0 && used.bytes + added.bytes > bytesMax) return formatBytes(bytesMax);
+  return added.inodes > 0 && used.inodes + added.inodes > inodesMax ? plural(inodesMax, 'file') : undefined;
 }
 
 /**

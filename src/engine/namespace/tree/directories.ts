@@ -77,17 +77,17 @@ export function checkFileName(name: string): void {
  * @throws OperatingError ENOENT, ENOTDIR
  */
 export function directory(change: MetadataTransaction, ino: Ino): Awaitable<InodeRow> {
-  return when(change.inode(ino), (row) => asDirectory(ino, row));
+  return when(change.inode(ino), asDirectory);
 }
 
-function asDirectory(ino: Ino, row: InodeRow | undefined): InodeRow {
-  if (row === undefined || row.links === 0) refuse('ENOENT', `directory ${ino} does not exist any more`);
+function asDirectory(row: InodeRow | undefined): InodeRow {
+  if (row === undefined || row.links === 0) refuse('ENOENT', 'the directory does not exist any more');
   return checkType(row);
 }
 
 /** @throws OperatingError ENOTDIR */
 function checkType(row: InodeRow): InodeRow {
-  if (!isDirectory(row.mode)) refuse('ENOTDIR', `inode ${row.ino} is not a directory`);
+  if (!isDirectory(row.mode)) refuse('ENOTDIR', 'a part of the path is not a directory');
   return row;
 }
 
@@ -302,8 +302,8 @@ export class Directories {
   readlink(ino: Ino): Awaitable<Buffer> {
     return when(this.#metadataStore.index.get(symlinkKey(ino)), (value) => {
       // The link may have been replaced since the lookup. ESTALE makes the kernel look it up again.
-      if (this.#activeInodes.ghost(ino) !== undefined) refuse('ESTALE', `inode ${ino} does not exist any more`);
-      if (value === undefined) refuse('EINVAL', `inode ${ino} is not a symbolic link`);
+      if (this.#activeInodes.ghost(ino) !== undefined) refuse('ESTALE', 'the file does not exist any more');
+      if (value === undefined) refuse('EINVAL', 'the file is not a symbolic link');
       return Buffer.from(decodeBytes(value, 'symlink'));
     });
   }
@@ -314,7 +314,7 @@ export class Directories {
       when(change.inode(ino), (row) => {
         // A file that has lost its last name cannot get a new one (linkat(2)).
         if (row === undefined || (!hasName(row) && this.#activeInodes.get(ino)?.linkable !== true)) {
-          refuse('ENOENT', `inode ${ino} does not exist any more`);
+          refuse('ENOENT', 'the file does not exist any more');
         }
         if (isDirectory(row.mode)) refuse('EPERM', 'a directory cannot have hard links');
         if (row.links >= LINKS_MAX) refuse('EMLINK', `the file already has ${row.links} links`);

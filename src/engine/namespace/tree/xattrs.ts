@@ -109,7 +109,7 @@ export class Xattrs {
    * @throws OperatingError ESTALE
    */
   #checkThere(ino: Ino): void {
-    if (this.#activeInodes.ghost(ino) !== undefined) refuse('ESTALE', `inode ${ino} does not exist any more`);
+    if (this.#activeInodes.ghost(ino) !== undefined) refuse('ESTALE', 'the file does not exist any more');
   }
 
   /** @throws OperatingError EEXIST, ENODATA, E2BIG, ENOSPC, ENOTSUP */
@@ -201,7 +201,7 @@ export class Xattrs {
   ): Awaitable<void> {
     const ctime = this.#clock.now();
     const changed = this.#metadataStore.change((change) =>
-      when(change.inode(ino), (row = refuse('ESTALE', `inode ${ino} does not exist any more`)) =>
+      when(change.inode(ino), (row = refuse('ESTALE', 'the file does not exist any more')) =>
         when(make(change, row), (more) => {
           if (more === undefined) return;
           change.putInode(changedInode(row, { ...more, ctime }));

@@ -166,14 +166,14 @@ export class Locker {
     flush: FlushKernel | undefined,
   ): Promise<Outcome> {
     const { metadataStore } = this.#options;
-    const row = (await metadataStore.inode(ino)) ?? refuse('ESTALE', `inode ${ino} does not exist any more`);
+    const row = (await metadataStore.inode(ino)) ?? refuse('ESTALE', 'the file does not exist any more');
     const locked = withLock(row, lock, metadataStore.clockWatch.trustedMs);
     // A request that changes nothing must not give the pool the feature, which earlier releases refuse.
     if (locked === row && !hasLock(row)) return 'unchanged';
     const place = given ?? (hasLock(locked) ? await this.#names.placeOf(row) : undefined);
     const [outcome = 'gone'] = await this.#setAll([{ ino, place }], lock, false, run, flush);
     if (outcome instanceof LockError) throw outcome;
-    return outcome === 'gone' ? refuse('ESTALE', `inode ${ino} does not exist any more`) : outcome;
+    return outcome === 'gone' ? refuse('ESTALE', 'the file does not exist any more') : outcome;
   }
 
   /** Uses one transaction for all the targets, and one more for each that is being written. */

@@ -163,7 +163,7 @@ export class PoolClasses {
     if (this.named(name).number === 0 && !this.defined.areUsed) return;
     await this.#change(async (change) => {
       const { number } = this.named(name);
-      const row = (await change.inode(ino)) ?? refuse('ESTALE', `inode ${ino} does not exist any more`);
+      const row = (await change.inode(ino)) ?? refuse('ESTALE', 'the file does not exist any more');
       if (!isDirectory(row.mode) && !isRegular(row.mode)) {
         refuse('EINVAL', 'only regular files and directories have a storage class');
       }

@@ -69,5 +69,8 @@ export interface ErrorAnswer {
     readonly message: string;
     readonly hint?: string | undefined;
     readonly subcode?: string | undefined;
+    /** The field of the request that is at fault, and the message without its name. */
+    readonly field?: string | undefined;
+    readonly brief?: string | undefined;
   };
 }

@@ -8,6 +8,7 @@ import type { ApplicationRequest, HttpApplication } from '../../s3/api/applicati
 import type { RequestUri } from '../../s3/protocol/request-uri.js';
 import type { ArchiveSource, BackupSelection } from './archive-source.js';
 import type { Actor, LocalUser, ConsoleSession } from './route.js';
+import type { NewTask, TaskReport } from './tasks.js';
 
 /** An action in the console, as the audit log records it. */
 export interface AuditedAction {
@@ -37,6 +38,12 @@ export interface ConsoleBackend {
    * @throws OperatingError
    */
   control(message: unknown, connection: AbortSignal, actor: Actor, partition: number): Promise<unknown>;
+  readonly tasks: {
+    list(): readonly TaskReport[];
+    /** @throws OperatingError if the task fails at once */
+    start(task: NewTask, actor: Actor, partition: number): Promise<TaskReport>;
+    end(id: number): void;
+  };
   /**
    * Asks another partition of a cluster to run the operator's request, with only these headers.
    * @throws OperatingError

@@ -9,8 +9,8 @@ import { toBytes, toText } from '../../../engine/objects/keys.js';
 import type { EnclosingBucket, EntryReport, ListingReport } from './messages.js';
 import { escapeBytes, bytesToText } from './parameters.js';
 
-/** The entries of a page. They fill several screens, and a slow browser draws them without delay. */
-const PAGE_ENTRIES = 100;
+/** The entries of a page. The browser fetches many pages before it sorts them. */
+const PAGE_ENTRIES = 500;
 
 const TYPES: Readonly<Partial<Record<number, EntryReport['type']>>> = {
   [S_IFREG]: 'file',

@@ -4,6 +4,7 @@
  */
 import type { Clock, Random } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
+import { ignoreCodes } from '../../../base/expected-errors.js';
 import { NAME_BYTES_MAX, KEY_BYTES_MAX } from '../../../base/limits.js';
 import { INCLUDED_PATHS_MAX } from '../../../engine/namespace/api/included-paths.js';
 import { needsCustomerKey, type ObjectStore } from '../../../engine/namespace/api/object-store.js';
@@ -199,10 +200,20 @@ export class FileRoutes {
     }
   }
 
-  #finishUpload(call: ConsoleCall): Promise<void> {
+  /**
+   * `path` is the present one, if the browser has renamed a directory meanwhile. `within` is the directory that the user
+   * has chosen, which must not come back if somebody else has renamed or deleted it.
+   */
+  async #finishUpload(call: ConsoleCall): Promise<void> {
+    const within = call.query.has('within') ? parsePathParameter(call, 'within') : [];
+    const isGone = (await this.#namespace.paths.metadata(within).catch(ignoreCodes('ENOENT'))) === undefined;
+    const earlier = this.#uploads.outcomeOf(call.session.id, required(call, 'id'));
+    if (earlier !== undefined) return earlier;
     const upload = this.#upload(call);
-    call.audit('file-upload', { path: formatAuditPath(upload.path), bytes: upload.bytes, overwrite: upload.overwrite });
-    return this.#uploads.finish(upload);
+    const path = call.query.has('path') ? parsePathParameter(call) : upload.path;
+    call.audit('file-upload', { path: formatAuditPath(path), bytes: upload.bytes, overwrite: upload.overwrite });
+    if (isGone) refuse('ENOENT', `the folder ${formatAuditPath(within)} was renamed or deleted during the upload`);
+    return this.#uploads.finish(upload, path);
   }
 
   #makeDirectory(call: ConsoleCall): Promise<void> {

@@ -4,6 +4,7 @@
  * daemon frees their data (I10).
  */
 import { Buffer } from 'node:buffer';
+import { LRUCache } from 'lru-cache';
 import type { Cancel, Clock, Random } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import { allSettled, OperatingError, refuse } from '../../../base/errors.js';
@@ -17,6 +18,8 @@ export const UPLOADS_MAX = 32;
 /** An upload that receives nothing for this long is dropped. That outlasts a short loss of the network. */
 export const UPLOAD_IDLE_MS = 10 * 60_000;
 const ID_BYTES = 16;
+/** A browser repeats a request whose answer it has lost within a minute, and sends few files meanwhile. */
+const FINISHED_MAX = 1024;
 
 export interface NewUpload {
   readonly path: PoolPath;
@@ -41,6 +44,8 @@ export class Uploads {
   readonly #all = new Map<string, Upload>();
   /** The uploads that are being started or dropped. They count towards the limit. */
   readonly #busy = new Set<Promise<unknown>>();
+  /** The outcomes of the last uploads, by session and id. */
+  readonly #finished = new LRUCache<string, Promise<void>>({ max: FINISHED_MAX });
   #closed = false;
 
   constructor(
@@ -113,10 +118,22 @@ export class Uploads {
     }
   }
 
+  /** Returns the outcome of an earlier call of `finish`. */
+  outcomeOf(session: number, id: string): Promise<void> | undefined {
+    return this.#finished.get(`${session} ${id}`);
+  }
+
   /** Publishes the file. That ends the upload, unless bytes are missing. */
-  async finish(upload: Upload): Promise<void> {
-    const { path, draft, bytes, overwrite } = upload;
+  finish(upload: Upload, path: PoolPath): Promise<void> {
+    const { session, id, draft, bytes } = upload;
     if (draft.size < bytes) refuse('EINVAL', `only ${draft.size} of ${bytes} bytes have arrived`);
+    const outcome = this.#publish(upload, path);
+    this.#finished.set(`${session} ${id}`, outcome);
+    return outcome;
+  }
+
+  async #publish(upload: Upload, path: PoolPath): Promise<void> {
+    const { draft, overwrite } = upload;
     let dropped: Promise<void> | undefined;
     try {
       await this.#withLock(upload, () => {

@@ -69,7 +69,7 @@ function grantIn(bucket: Bucket, rules: BucketAccessRules, asked: AskedRequest):
 /** Returns what allows an action outside a bucket although no policy does. */
 function grantOutside({ action, principal, sender, user, wanted: { role } }: AskedRequest): Decision['by'] | undefined {
   if (principal === undefined) return undefined;
-  // With this permission alone, ListBuckets shows only the user's own buckets.
+  // With this permission alone, ListBuckets shows only the buckets that the user owns or may list.
   if (action === 's3:ListAllMyBuckets' || action === 'sts:GetSessionToken') return 'default';
   if (action !== 'sts:AssumeRole' || role === undefined || user === undefined) return undefined;
   return sender.identity !== undefined && trusts(role, sender.identity.user) ? 'role trust' : undefined;

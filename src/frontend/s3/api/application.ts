@@ -33,6 +33,7 @@ export interface ApplicationRequest {
     readonly identity: SignerIdentity | undefined;
     readonly failed: boolean;
     /** For a refusal by the admin API. `refuse` then counts it against the client's address, even after `admit`. */
+    readonly claimedKeyId?: string | undefined;
     readonly denied?: { readonly user: string | undefined; readonly reason: string };
   }): void;
   /**

@@ -61,6 +61,8 @@ export interface RequestNotes {
   id?: string;
   /** Who has signed the request. It is set only after the signature was verified. */
   identity?: SignerIdentity | undefined;
+  /** The access key that a sign-in to the console has named. */
+  claimedKeyId?: string | undefined;
   /** Names the token of a request that the admin API has refused, or the person whom a provider has identified. */
   tokenUser?: string | undefined;
   /** The name of the operation, such as "GetObject". */

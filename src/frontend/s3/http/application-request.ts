@@ -54,8 +54,14 @@ export function applicationRequest(parts: RequestFields): ApplicationRequest {
     bodyBytes: incoming.length,
     next: () => incoming.next(),
     interrupt: () => incoming.interrupt(),
-    record: ({ operation, identity, failed, denied }) => {
-      Object.assign(record.notes, { operation, identity, tokenUser: denied?.user, refusal: denied?.reason });
+    record: ({ operation, identity, failed, claimedKeyId, denied }) => {
+      Object.assign(record.notes, {
+        operation,
+        identity,
+        claimedKeyId,
+        tokenUser: denied?.user,
+        refusal: denied?.reason,
+      });
       if (denied !== undefined) parts.ticket.distrust();
       if (failed) record.error = 'AccessDenied';
     },

@@ -60,7 +60,9 @@ export class RequestRecord {
       version: typeof answered === 'string' ? answered : target?.query.get('versionId'),
       notes: this.notes,
       claimedKeyId:
-        this.notes.identity === undefined ? claimedKeyId(incoming.headers.get('authorization'), target) : undefined,
+        this.notes.identity === undefined
+          ? (this.notes.claimedKeyId ?? claimedKeyId(incoming.headers.get('authorization'), target))
+          : undefined,
       status: this.response.statusCode,
       error: this.error,
       complete: outgoing.complete,

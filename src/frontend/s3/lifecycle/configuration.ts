@@ -4,6 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
+import { describeIssue } from '../../../base/data/schemas.js';
 import type { Infer } from '../../../base/data/schemas.js';
 import { crashOnBug } from '../../../base/errors.js';
 import { DAY_MS, KEY_BYTES_MAX } from '../../../base/limits.js';
@@ -173,7 +174,7 @@ export function validConfiguration(given: unknown, classes?: readonly string[]):
   const parsed = v.safeParse(configuration, given);
   if (!parsed.success) {
     const [issue] = parsed.issues;
-    const reason = `${v.getDotPath(issue) ?? 'the document'}: ${issue.message}`.slice(0, 300);
+    const reason = `${v.getDotPath(issue) ?? 'the document'}: ${describeIssue(issue)}`.slice(0, 300);
     throw new S3Error('MalformedXML', `The lifecycle configuration is not valid at ${reason}.`);
   }
   const { Rules: rules } = parsed.output;

@@ -39,26 +39,25 @@ export function bareBucket(name: string, owner: string): Bucket {
   return { name, owner, directory: 0, createdSeconds: 0, madeDirectory: true, files: undefined, settings: new Map() };
 }
 
-/** MinIO shows a user who may not list all buckets those that the user can list or locate. */
-async function usableBuckets(call: S3Call): Promise<BucketSummary[]> {
+/** Returns the buckets of `owner`, and those in which the caller's own policies allow one of the actions. */
+async function usableBuckets(
+  call: S3Call,
+  actions: readonly ('s3:ListBucket' | 's3:GetBucketLocation')[],
+  owner: string | undefined,
+): Promise<BucketSummary[]> {
   const { clock, request } = call;
   const asking = { ...call, request: { ...request, query: new Map([['delimiter', '/']]) } };
   const usable = [];
   let startMs = clock.monotonicMs();
   for (const summary of await allBuckets(call)) {
     const bucket = bareBucket(summary.name, summary.owner);
-    if (
-      (['s3:ListBucket', 's3:GetBucketLocation'] as const).some(
-        (action) => decideCall(asking, { action, bucket }).allowed,
-      )
-    ) {
-      usable.push(summary);
-    }
+    const isUsable =
+      summary.owner === owner || actions.some((action) => decideCall(asking, { action, bucket }).allowed);
+    if (isUsable) usable.push(summary);
     if (clock.monotonicMs() - startMs < AUTHORISING_MS_AT_A_TIME) continue;
     await clock.yield();
     startMs = clock.monotonicMs();
   }
-  if (usable.length === 0) throw accessDenied(call, 'no policy allows s3:ListAllMyBuckets, or the use of any bucket');
   return usable;
 }
 
@@ -67,11 +66,15 @@ async function shownBuckets(call: S3Call): Promise<BucketSummary[]> {
   const wanted = { action: 's3:ListAllMyBuckets' } as const;
   const { allowed, by } = decideCall(call, wanted);
   if (allowed && by !== 'default') return allBuckets(call);
-  if (call.authoriser.cameFromMinio(call.request)) return usableBuckets(call);
+  if (call.authoriser.cameFromMinio(call.request)) {
+    // MinIO also shows the buckets that the user can locate.
+    const usable = await usableBuckets(call, ['s3:ListBucket', 's3:GetBucketLocation'], undefined);
+    if (usable.length === 0) throw accessDenied(call, 'no policy allows s3:ListAllMyBuckets, or the use of any bucket');
+    return usable;
+  }
   demand(call, wanted);
-  return (await allBuckets(call)).filter(
-    ({ owner }) => owner === identity?.user.name && identity.session?.role === undefined,
-  );
+  const owner = identity?.session?.role === undefined ? identity?.user.name : undefined;
+  return usableBuckets(call, ['s3:ListBucket'], owner);
 }
 
 export async function listBuckets(call: S3Call): Promise<S3Response> {

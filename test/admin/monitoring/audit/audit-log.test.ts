@@ -126,11 +126,11 @@ t.test('the fast form of a line equals the general one', async (t) => {
         notes,
       }),
       'now',
-      () => true,
+      () => text,
     );
   });
   t.notOk(Object.values(lines[0] ?? {}).includes(undefined), 'the request has every field');
-  lines.push(requestLine(ended({ notes: {} }), 'now', () => true));
+  lines.push(requestLine(ended({ notes: {} }), 'now', () => 'alice'));
   t.same(lines.map(requestText), lines.map(lineText));
 });
 

@@ -59,7 +59,7 @@ export class AuditRig {
       clock,
       log: (_, message) => this.logs.push(message),
       sizeBytes: () => this.sizeBytes,
-      keyExists: (id) => this.keys.has(id),
+      userOfKey: (id) => (this.keys.has(id) ? 'alice' : undefined),
     });
     this.control = new ControlAudit(this.log.admin);
   }

@@ -193,13 +193,10 @@ t.test('an S3 user is charged for what the user writes, whoever shares the uid',
   await limit(pool, 'uid:0', { bytesMax: 0 });
   t.strictSame([await put(rig, 'd/a', 200_000, ann), await put(rig, 'b', 200_000, bob)], ['none', 'none']);
   t.strictSame([used(pool, 'user:ann'), used(pool, 'user:bob')].flat(), [2, 200_000, 1, 200_000]);
-  await t.rejects(
-    store.draft(bucket, 'b', 100_001, undefined, undefined, ann),
-    /quota of user "ann" allows 300000 bytes/,
-  );
+  await t.rejects(store.draft(bucket, 'b', 100_001, undefined, undefined, ann), /quota of user "ann" allows 293 KiB/);
   t.strictSame([await put(rig, 'b', 100_001, ann), await put(rig, 'd/a', 300_000, ann)], ['EDQUOT', 'none']);
   t.strictSame([await put(rig, 'e/', 0, ann), await put(rig, 'f/', 0, ann)], ['none', 'EDQUOT']);
-  await t.rejects(store.draft(bucket, 'g', 0, undefined, undefined, ann), /allows 3 inodes/);
+  await t.rejects(store.draft(bucket, 'g', 0, undefined, undefined, ann), /allows 3 files/);
   const download = must(await store.open(bucket, 'd/a'), 'it exists');
   await put(rig, 'd/a', 5, bob);
   t.strictSame(used(pool, 'user:ann'), [2, 0], 'a download does not keep a replaced object in the quota');

@@ -112,7 +112,7 @@ t.test('a token gives credentials with the policies of its groups, and the audit
     session_key: reply.credentials.accessKeyId,
     result: 'ok',
   };
-  const lines = ended.slice(0, 2).map((request) => requestLine(request, '', () => false));
+  const lines = ended.slice(0, 2).map((request) => requestLine(request, '', () => undefined));
   t.match(lines, [
     { ...person, operation: 'AssumeRoleWithWebIdentity' },
     { ...person, operation: 'GetObject' },

@@ -313,7 +313,7 @@ t.test('the audit log names the role, and holds no credentials', async (t) => {
   await get(rig.client(credentials));
   await assume({ ...assuming('absent'), RoleSessionName: 'audited' });
   const lines = (): object[] =>
-    ended.map((request) => requestLine(request, '', () => true)).filter(({ session }) => session === 'audited');
+    ended.map((request) => requestLine(request, '', () => 'alice')).filter(({ session }) => session === 'audited');
   await until(() => lines().length === 3);
   const common = { user: 'ann', access_key: ANN, role: 'reader', session_key: credentials.accessKeyId, result: 'ok' };
   const refused = { operation: 'AssumeRole', role: 'absent', result: 'denied', reason: 'the role does not exist' };

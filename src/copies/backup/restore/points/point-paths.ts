@@ -63,7 +63,7 @@ export function refuseSeveralPaths(included: Included): void {
   if (included === undefined) return;
   refuse(
     'ENOTSUP',
-    'the backup of a whole cluster restores one --path at a time',
+    'the backup of a whole cluster restores one path at a time',
     'Restore each into a directory of its own.',
   );
 }

@@ -1,0 +1,98 @@
+/** Creates a user, its policy and its key for one bucket, in one form. */
+import { useState } from 'preact/hooks';
+import type { NewKeyReport } from '../../admin/accounts/reports.js';
+import { allPages } from '../../admin/paging.js';
+import { BUILT_IN_POLICIES } from '../../frontend/s3/policy/built-in.js';
+import { control, fieldError } from '../api/client.js';
+import { formatPolicy } from '../buckets/policy.js';
+import { Button } from '../ui/button.js';
+import { FormDialog } from '../ui/dialog.js';
+import { Select, TextField, useForm } from '../ui/field.js';
+import { useLoad } from '../ui/load.js';
+import { fetchAccountNames } from './parts.js';
+import { SecretDialog } from './secret-dialog.js';
+
+/** The values are built-in policies. */
+const BUCKET_RIGHTS = [
+  { value: 'read-write', label: 'Read, write and delete' },
+  { value: 'read-only', label: 'Only read' },
+  { value: 'write-only', label: 'Only upload' },
+] as const;
+type BucketRights = (typeof BUCKET_RIGHTS)[number]['value'];
+
+interface Statement {
+  readonly Action: string | readonly string[];
+}
+
+/** Returns a policy that allows in one bucket what a built-in one allows in all. */
+export function policyForBucket(bucket: string, rights: BucketRights): string {
+  const { Statement: statements } = JSON.parse(BUILT_IN_POLICIES.get(rights) ?? '') as { Statement: Statement[] };
+  const limited = statements.map((statement) => ({
+    ...statement,
+    Action: [statement.Action].flat().filter((action) => action !== 's3:ListAllMyBuckets'),
+    Resource: [`arn:aws:s3:::${bucket}`, `arn:aws:s3:::${bucket}/*`],
+  }));
+  return formatPolicy(...limited);
+}
+
+export function BucketSelect(field: {
+  readonly value: string;
+  readonly required?: boolean;
+  readonly onChange: (bucket: string) => void;
+}) {
+  const buckets = useLoad(() => allPages({ request: control }, 'bucket-list'), []).data ?? [];
+  const options = [
+    { value: '', label: 'Choose a bucket' },
+    ...buckets.map(({ bucket }) => ({ value: bucket, label: bucket })),
+  ];
+  return <Select label="Bucket" options={options} {...field} />;
+}
+
+/** The policy gets the name of the user. @throws ApiError */
+async function createKey(user: string, document: string): Promise<NewKeyReport> {
+  // An existing user may have other rights, which the key would get too.
+  const taken = await Promise.all([fetchAccountNames('user'), fetchAccountNames('policy')]);
+  if (taken.flat().includes(user)) throw fieldError('user', 'A user or a policy has this name already.');
+  await control({ verb: 'policy-create', name: user, document, replace: false });
+  try {
+    return await control({ verb: 'key-create', user, policies: [user] });
+  } catch (error) {
+    await control({ verb: 'policy-delete', name: user });
+    throw error;
+  }
+}
+
+function BucketKeyDialog({ bucket, onClose }: { readonly bucket: string | undefined; readonly onClose: () => void }) {
+  const { form, field } = useForm({ user: '', bucket: bucket ?? '', rights: 'read-write' as BucketRights });
+  const [created, setCreated] = useState<NewKeyReport | undefined>(undefined);
+  if (created !== undefined) return <SecretDialog created={created} onClose={onClose} />;
+  const create = async () => {
+    setCreated(await createKey(form.user.trim(), policyForBucket(form.bucket, form.rights)));
+    return false;
+  };
+  return (
+    <FormDialog
+      title={`Create a key for ${bucket ?? 'one bucket'}`}
+      submitLabel="Create"
+      onSubmit={create}
+      onClose={onClose}
+    >
+      <TextField label="Who will use it" required hint="A new user and its policy get this name." {...field('user')} />
+      {bucket === undefined && <BucketSelect required {...field('bucket')} />}
+      <Select label="It may" options={BUCKET_RIGHTS} {...field('rights')} />
+    </FormDialog>
+  );
+}
+
+/** Without `bucket`, the form asks for one. */
+export function BucketKeyButton({ bucket }: { readonly bucket?: string }) {
+  const [isOpen, setOpen] = useState(false);
+  return (
+    <>
+      <Button icon="key" onClick={() => setOpen(true)}>
+        Key for {bucket === undefined ? 'one' : 'this'} bucket
+      </Button>
+      {isOpen && <BucketKeyDialog bucket={bucket} onClose={() => setOpen(false)} />}
+    </>
+  );
+}

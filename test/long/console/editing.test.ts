@@ -1,0 +1,89 @@
+/** Edits a backup, a target and the owner of a bucket in Chromium, and makes a key for one bucket. */
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { PutObjectCommand } from '@aws-sdk/client-s3';
+import t from 'tap';
+import { button, choose, dialog, entry, row, submit } from '../../e2e/console/files-page.js';
+import { checkAccessibility, ConsoleRig, needsChromium, screenshots, visit } from '../../e2e/console/rig.js';
+import { S3Pool } from '../../support/s3-pool.js';
+import { Hook } from '../targets/rig.js';
+
+await t.test('things that can be changed', { ...needsChromium, timeout: 600_000 }, async (t) => {
+  const s3 = await S3Pool.create(t, { disks: 2 });
+  const { pool } = s3;
+  const rig = await ConsoleRig.create(t, pool);
+  const page = await rig.operator(t);
+  const ostraka = (noun: string, verb: string, ...rest: string[]) => pool.ostraka([noun, verb, pool.name, ...rest]);
+  for (const bucket of ['photos', 'taxes']) await ostraka('bucket', 'create', bucket);
+
+  await t.test('a backup keeps the settings that the form lacks, and asks before points expire', async (t) => {
+    await ostraka(
+      'backup',
+      'add',
+      'usb',
+      '--to',
+      join(pool.root, 'usb'),
+      '--unencrypted',
+      '--keep',
+      'all',
+      '--limit',
+      '50M',
+    );
+    for (const version of ['one', 'two', 'three']) {
+      await writeFile(pool.at('letter'), version);
+      await ostraka('backup', 'run', 'usb');
+    }
+    await visit(page, '#/backups');
+    await choose(page, 'usb', 'Edit');
+    await submit(page, { Runs: 'Every week', 'Time of day': '3:30', Keeps: '24 hours and 30 days' }, 'Save');
+    await dialog(page)
+      .getByText(/the next run deletes \d points? in time for good/)
+      .waitFor();
+    await checkAccessibility(t, page, 'backup-edit');
+    await screenshots(page, 'backup-edit');
+    await submit(page, { Keeps: 'Every point' }, 'Save');
+    await page.getByText('The backup is saved.').waitFor();
+    const changed = { every_seconds: 604_800, time_of_day: '03:30', keep: null, limit_bytes_per_second: 50 << 20 };
+    t.match(await pool.json(['backup', 'list', pool.name]), { backups: [changed] });
+  });
+
+  await t.test('a target gets another address, but not with the old token', async (t) => {
+    const [old, moved] = await Promise.all([Hook.start(t), Hook.start(t)]);
+    await visit(page, '#/targets');
+    await button(page, 'Add a target').click();
+    await submit(page, { Name: 'hook', Address: old.url, 'Bearer token': 'dummy' }, 'Add');
+    await choose(page, 'hook', 'Edit');
+    await submit(page, { Address: moved.url }, 'Save');
+    t.match(await dialog(page).getByRole('alert').innerText(), 'Use "Bearer token", or "Send no token".');
+    await dialog(page).getByLabel('Send no token').check();
+    await submit(page, {}, 'Save');
+    await row(page, new RegExp(`${new URL(moved.url).host}.*Up to date`)).waitFor();
+  });
+
+  await t.test('one form makes a key for one bucket, whose user sees it and can own another', async (t) => {
+    await visit(page, '#/buckets/photos');
+    await button(page, 'Key for this bucket').click();
+    await checkAccessibility(t, page, 'bucket-key');
+    await submit(page, { 'Who will use it': 'camera' }, 'Create');
+    await button(page, 'I have saved the secret').waitFor();
+    const [accessKeyId = '', secretAccessKey = ''] = await dialog(page).locator('.copyable code').allInnerTexts();
+    await button(page, 'I have saved the secret').click();
+    const credentials = { accessKeyId, secretAccessKey };
+    const put = (Bucket: string) =>
+      s3.clientFor(credentials).send(new PutObjectCommand({ Bucket, Key: 'a', Body: 'a' }));
+    await put('photos');
+    await t.rejects(put('taxes'), { name: 'AccessDenied' });
+    const own = await rig.user(t, credentials);
+    await entry(own, 'photos').waitFor();
+    t.equal(await entry(own, 'taxes').count(), 0);
+
+    await visit(page, '#/buckets/taxes');
+    await button(page, 'Change the owner').click();
+    await submit(page, { Owner: 'camera' }, 'Save');
+    await page.getByText('do not let it write to this bucket').waitFor();
+    await screenshots(page, 'bucket-owner');
+    await button(page, 'Attach own-buckets').click();
+    await page.getByText('do not let it write to this bucket').waitFor({ state: 'detached' });
+    await t.resolves(put('taxes'));
+  });
+});
