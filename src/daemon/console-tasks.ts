@@ -99,9 +99,10 @@ class Task {
     for (let isDone = false; !isDone; message = { verb: 'partitions-more' }) {
       const page = (await this.#send(message)) as PartitionsPage;
       for (const { partition, answer, error, next } of page.items) {
-        const total = continuing.delete(partition) ? parts.get(partition)?.answer : undefined;
+        const total = continuing.has(partition) ? parts.get(partition)?.answer : undefined;
         parts.set(partition, { partition, error, answer: error ? total : joined(this.channel.steps, total, answer) });
-        if (next !== undefined) continuing.add(partition);
+        if (next === undefined) continuing.delete(partition);
+        else continuing.add(partition);
       }
       const concerned = [...parts.values()].filter(({ error }) => error?.subcode !== SUBCODES.notHere);
       this.#update({ parts: page.done && concerned.length === 0 ? [...parts.values()] : concerned, gaps: page.gaps });

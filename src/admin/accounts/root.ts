@@ -33,7 +33,7 @@ function revocationOf(accounts: AccountView, id: string, secret: string): string
   if (key.expiresSeconds !== undefined) return `the root key was rotated, and keeps its expiry. ${renewal}`;
   if (key.disabled) return `the root key stays disabled. ${renewal}`;
   if (user?.disabled === true)
-    return `the user "${ROOT_USER}" stays disabled until you enable it with "ostraka user enable".`;
+    {return `the user "${ROOT_USER}" stays disabled until you enable it with "ostraka user enable".`;}
   return user?.policies.includes('admin') === true ? undefined : `the user "${ROOT_USER}" lacks the policy "admin".`;
 }
 

@@ -245,7 +245,7 @@ export class PoolObjects implements api.ObjectStore {
       const listing = await listBucketKeys(walker, options, spans);
       const isEmpty = listing.objects.length + listing.prefixes.length === 0;
       if (isEmpty && options.after === '' && options.limit > 0)
-        await access?.checkEmptyListing(inBytes(options).prefix);
+        {await access?.checkEmptyListing(inBytes(options).prefix);}
       return listing;
     };
     return readSteadily(this.#options, listedRange(bucket, options), () =>

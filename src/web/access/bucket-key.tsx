@@ -63,7 +63,7 @@ async function createKey(user: string, document: string): Promise<NewKeyReport> 
 }
 
 function BucketKeyDialog({ bucket, onClose }: { readonly bucket: string | undefined; readonly onClose: () => void }) {
-  const { form, field } = useForm({ user: '', bucket: bucket ?? '', rights: 'read-write' as BucketRights });
+  const { form, field } = useForm({ user: '', bucket: bucket ?? '', rights: 'read-write' });
   const [created, setCreated] = useState<NewKeyReport | undefined>(undefined);
   if (created !== undefined) return <SecretDialog created={created} onClose={onClose} />;
   const create = async () => {

@@ -38,7 +38,10 @@ const LEFT_ITEM = 'ostraka-left';
 const ENDED_ITEM = 'ostraka-ended';
 let ticket = '';
 let isCluster = false;
+let isUser = false;
 let isLeaving = false;
+
+export const isUserSession = (): boolean => isUser;
 
 /**
  * The partition of a cluster that the operator has chosen. Another choice loads the page again, so no task can change
@@ -227,6 +230,7 @@ export async function currentSession(): Promise<BrowserSession> {
   const session = (await response.json()) as BrowserSession;
   ticket = session.ticket;
   isCluster = session.cluster === true;
+  isUser = session.role === 'user';
   // All tabs share one session, so this page is outdated when another signs in or out.
   addEventListener('storage', ({ key }) => {
     if (key === TOKEN_ITEM) location.reload();

@@ -79,7 +79,7 @@ function PointFolder(place: Place) {
     (after) => fetchPage(place, after),
     ({ next }) => next,
     [],
-    { everyMs: ONCE },
+    { step: 10, everyMs: ONCE },
   );
   const [selected, setSelected] = useState<readonly string[]>([]);
   const [isRestoring, setRestoring] = useState(false);

@@ -1,5 +1,6 @@
 /** Hooks that load data for a component, or share a value between components. */
 import { useEffect, useLayoutEffect, useMemo, useState } from 'preact/hooks';
+import { isUserSession } from '../api/client.js';
 import { after, browserNowMs } from './clock.js';
 
 export interface LoadedData<Data> {
@@ -14,6 +15,8 @@ export interface LoadedData<Data> {
 export const ONCE = Infinity;
 /** How soon a page shows what somebody else has changed. */
 const FOLLOW_MS = 4000;
+/** The audit log has a line for each request of an S3 user. */
+const USER_FOLLOW_MS = 30_000;
 /** A costly answer, such as the space of a large tree, keeps the daemon busy for no more than this share of the time. */
 const BUSY_SHARE = 0.05;
 
@@ -42,7 +45,8 @@ async function repeat(
   while (!signal.aborted) {
     const startMs = browserNowMs();
     await run();
-    const pauseMs = everyMs ?? Math.max(FOLLOW_MS, (browserNowMs() - startMs) / BUSY_SHARE);
+    const followMs = isUserSession() ? USER_FOLLOW_MS : FOLLOW_MS;
+    const pauseMs = everyMs ?? Math.max(followMs, (browserNowMs() - startMs) / BUSY_SHARE);
     const cancel = pauseMs === ONCE ? undefined : after(pauseMs, outdateIfVisible);
     await outdated.promise;
     cancel?.();

@@ -23,7 +23,7 @@ const OPTION = /(?<![\w/"-])--[a-z][\w-]*/;
 function textOf(node: ts.Node): string | undefined {
   if (ts.isStringLiteralLike(node)) return node.text;
   if (ts.isTemplateExpression(node))
-    return node.head.text + node.templateSpans.map(({ literal }) => `X${literal.text}`).join('');
+    {return node.head.text + node.templateSpans.map(({ literal }) => `X${literal.text}`).join('');}
   if (!ts.isBinaryExpression(node) || node.operatorToken.kind !== ts.SyntaxKind.PlusToken) return undefined;
   return (textOf(node.left) ?? 'X') + (textOf(node.right) ?? 'X');
 }
@@ -41,7 +41,7 @@ async function messagesIn(path: string): Promise<string[]> {
   const visit = (node: ts.Node): void => {
     const text = textOf(node);
     if (text !== undefined && /(: |")ostraka |--[a-z]/.test(text))
-      messages.push(isCause(node) ? text : `It failed. ${text}`);
+      {messages.push(isCause(node) ? text : `It failed. ${text}`);}
     if (text === undefined || !ts.isBinaryExpression(node)) ts.forEachChild(node, visit);
   };
   if (/ostraka |--[a-z]/.test(source)) visit(ts.createSourceFile(path, source, ts.ScriptTarget.Latest, true));
