@@ -46,7 +46,7 @@ class Task {
     this.report = { ...wanted, id, partition: channel.partition, state: 'running', parts: [], gaps: [] };
   }
 
-  /** It never rejects. */
+  /** Never rejects. */
   async run(): Promise<void> {
     try {
       await (this.report.everywhere ? this.#runEverywhere() : this.#runHere());

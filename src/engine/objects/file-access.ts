@@ -1,7 +1,7 @@
 /**
  * Decides what the permissions of files allow the requester of an S3 call (I24). The rules are the kernel's, with the
- * file's mode and ACL and those of the directories up to the bucket's. What S3 has stored is exempt for as long as every
- * user may read it, because the policies govern that.
+ * file's mode and ACL and those of the directories up to the bucket's. What S3 has stored is exempt for as long as
+ * every user may read it, because the policies govern that.
  *
  * An instance serves one call, whose directories it remembers.
  */

@@ -1,4 +1,4 @@
-/** The routes that pass a request on to the daemon: the operator's control requests and tasks, and a user's shared links. */
+/** The routes that lead to the daemon: the operator's control requests and tasks, and a user's shared links. */
 import * as v from 'valibot';
 import { must } from '../../base/assert.js';
 import { integer } from '../../base/data/schemas.js';

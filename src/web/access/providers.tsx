@@ -9,7 +9,7 @@ import { confirm, Dialog, FormDialog } from '../ui/dialog.js';
 import { Checkbox, TextArea, TextField, useForm } from '../ui/field.js';
 import { Notice } from '../ui/indicators.js';
 import { ONCE, useLoad } from '../ui/load.js';
-import { Message } from '../ui/message.js';
+import { MessageText } from '../ui/message.js';
 import { Card } from '../ui/page.js';
 import { Empty, Loaded } from '../ui/states.js';
 import type { Column } from '../ui/table.js';
@@ -157,7 +157,7 @@ function TestDialog({ name, onClose }: { readonly name: string; readonly onClose
             <p class="break">{issuer} answers, and publishes its keys. Only a sign-in can test the client secret.</p>
             {warnings.map((warning) => (
               <Notice key={warning} tone="warning">
-                <Message text={warning} />
+                <MessageText text={warning} />
               </Notice>
             ))}
           </>

@@ -9,11 +9,11 @@ import { plural, punctuated } from '../ui/format.js';
 import { Notice } from '../ui/indicators.js';
 import { usePoolPath } from '../ui/pool-status.js';
 import { toast } from '../ui/toast.js';
-import { keepCounts, ScheduleFields, scheduleOf, timeOfDay } from './schedule-fields.js';
+import { keepCounts, ScheduleFields, toScheduleForm, timeOfDay } from './schedule-fields.js';
 
 export function EditBackupDialog({ backup, onClose }: { readonly backup: BackupReport; readonly onClose: () => void }) {
   const target = backup.cluster_target ?? backup.target;
-  const { form, field, changes } = useForm({ ...scheduleOf(backup), address: target, id: '', secret: '' });
+  const { form, field, changes } = useForm({ ...toScheduleForm(backup), address: target, id: '', secret: '' });
   const poolPath = usePoolPath();
   /** The form that would let points expire, and their number if the destination has told it. */
   const [expiry, setExpiry] = useState<{ readonly form: typeof form; readonly points: number | null }>();

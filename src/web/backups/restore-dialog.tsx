@@ -2,7 +2,7 @@
 import { useState } from 'preact/hooks';
 import type { PointReport } from '../../copies/backup/common/results.js';
 import { shownName } from '../files/names.js';
-import { findVacantName, isVacant } from '../files/vacant-name.js';
+import { findVacantName, isPathVacant } from '../files/vacant-name.js';
 import { startTask } from '../tasks/requests.js';
 import { FormDialog } from '../ui/dialog.js';
 import { Select, TextField } from '../ui/field.js';
@@ -25,7 +25,7 @@ const RULES = [{ value: '', label: 'Refuse the restore' }, ...OVERWRITE_OPTIONS]
 async function proposePlace(name: string, point: PointReport, replacesPool: boolean): Promise<string> {
   const [only = '/', second] = point.paths ?? [];
   const original = second === undefined ? only : '/';
-  if (replacesPool && (await isVacant(original.split('/').filter(Boolean)))) return original;
+  if (replacesPool && (await isPathVacant(original.split('/').filter(Boolean)))) return original;
   return `/${await findVacantName([], (suffix) => `restored-${name}-${point.point}${suffix}`)}`;
 }
 

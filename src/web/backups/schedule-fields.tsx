@@ -32,7 +32,7 @@ const NO_COUNTS = { last: 0, hourly: 0, daily: 0, weekly: 0, monthly: 0, yearly:
 export const NEW_SCHEDULE = { every: '86400', at: '', away: '', keep: 'hourly=24,daily=30,monthly=12', path: '/' };
 type Schedule = typeof NEW_SCHEDULE;
 
-export function scheduleOf(backup: BackupReport): Schedule {
+export function toScheduleForm(backup: BackupReport): Schedule {
   return {
     every: String(backup.every_seconds ?? ''),
     at: backup.time_of_day ?? '',
@@ -72,7 +72,7 @@ interface ScheduleProps extends Pick<ReturnType<typeof useForm<Schedule>>, 'form
 }
 
 export function ScheduleFields({ form, field, isDirectory, backup }: ScheduleProps) {
-  const old = backup && scheduleOf(backup);
+  const old = backup && toScheduleForm(backup);
   const intervals = including(INTERVALS, old?.every, `Every ${formatDuration(Number(old?.every ?? 0))}`);
   const absences = including(ABSENCES, old?.away, `May be away for ${formatDuration(Number(old?.away ?? 0))}`);
   return (

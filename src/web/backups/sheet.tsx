@@ -4,7 +4,7 @@ import { Button } from '../ui/button.js';
 import { Dialog } from '../ui/dialog.js';
 import { Notice } from '../ui/indicators.js';
 import { ONCE, useLoad } from '../ui/load.js';
-import { Message } from '../ui/message.js';
+import { MessageText } from '../ui/message.js';
 import { saveText } from '../ui/save.js';
 import { Loaded } from '../ui/states.js';
 
@@ -35,7 +35,7 @@ export function SheetDialog({ name, warnings = [], onClose }: SheetProps) {
     <Dialog wide title={`Recovery sheet of "${name}"`} footer={footer} onClose={onClose}>
       {warnings.map((warning) => (
         <Notice key={warning} tone="warning">
-          <Message text={warning} />
+          <MessageText text={warning} />
         </Notice>
       ))}
       <Loaded load={load}>{(sheet) => <pre>{sheet}</pre>}</Loaded>

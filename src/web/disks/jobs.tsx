@@ -16,7 +16,7 @@ import { confirm } from '../ui/dialog.js';
 import { Checkbox } from '../ui/field.js';
 import { formatAgo, formatBytes, formatDuration, plural, punctuated } from '../ui/format.js';
 import { Badge, type Tone } from '../ui/indicators.js';
-import { Message } from '../ui/message.js';
+import { MessageText } from '../ui/message.js';
 import { usePoolStatus } from '../ui/pool-status.js';
 import { runWithToast } from '../ui/toast.js';
 import { chosenHost, diskControl } from './host.js';
@@ -190,7 +190,7 @@ export function Jobs({ jobs, readOnly }: { readonly jobs: readonly JobReport[]; 
               {kind !== undefined && <p class="muted small">{kind.purpose}</p>}
               {last !== undefined && (
                 <p class="small break">
-                  <Message text={last} />
+                  <MessageText text={last} />
                 </p>
               )}
               {job.kind === 'scrub' && <ScrubSchedule readOnly={readOnly} />}

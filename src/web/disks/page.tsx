@@ -5,7 +5,7 @@ import { survivalSentence } from '../../admin/monitoring/api/survival-text.js';
 import { Button } from '../ui/button.js';
 import { plural } from '../ui/format.js';
 import { Notice } from '../ui/indicators.js';
-import { Message } from '../ui/message.js';
+import { MessageText } from '../ui/message.js';
 import { Card, Page, type PageProps } from '../ui/page.js';
 import { HEALTH, usePoolStatus } from '../ui/pool-status.js';
 import { href, navigate, useRouteFlag } from '../ui/router.js';
@@ -83,7 +83,7 @@ function Disks({ route }: PageProps) {
           <>
             {problems[0] !== undefined && (
               <Notice tone={HEALTH[health].tone}>
-                <Message text={problems[0].message} />
+                <MessageText text={problems[0].message} />
               </Notice>
             )}
             {readOnly && <Notice>The disks cannot be changed while the pool is read-only.</Notice>}

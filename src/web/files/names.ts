@@ -88,7 +88,7 @@ export function guessFileKind(name: string): FileKind {
   return KINDS.find(([, pattern]) => pattern.test(name))?.[0] ?? 'file';
 }
 
-/** Returns the paths of a restore. Only names that are not UTF-8 are escaped, so that the audit log shows the others. */
+/** Returns the paths of a restore. They are escaped only if that is needed, to keep the audit log readable. */
 export function requestPaths(path: BrowserPath, to: BrowserPath) {
   const isText = !/\p{Cs}/u.test([...path, ...to].join('/'));
   return isText ? { path, to } : { path: path.map(escapeName), to: to.map(escapeName), escaped: true };

@@ -29,7 +29,7 @@ export interface Item {
 export interface UploadTransfer {
   readonly partBytes: number;
   send(offset: number, part: Blob, signal: AbortSignal): Promise<void>;
-  /** It may be repeated. @param within the folder that must still exist */
+  /** May be repeated. @param within the folder that must still exist */
   finish(path: BrowserPath, within: BrowserPath): Promise<void>;
   cancel(): Promise<void>;
 }

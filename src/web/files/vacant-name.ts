@@ -9,7 +9,7 @@ import { escapeName, type BrowserPath } from './names.js';
 const TRIES_MAX = 100;
 
 /** Returns true if a path does not exist, or is an empty folder. */
-export async function isVacant(path: BrowserPath): Promise<boolean> {
+export async function isPathVacant(path: BrowserPath): Promise<boolean> {
   return (await control({ verb: 'snapshot-vacant', to: path.map(escapeName), escaped: true })).vacant;
 }
 
@@ -22,7 +22,7 @@ export async function findVacantName(folder: BrowserPath, nameWith: (suffix: str
   for (let count = 1; count < TRIES_MAX; count++) {
     const name = nameWith(count === 1 ? '' : `-${count}`);
     const isClaimed = running.some(({ request }) => request.into === `/${[...folder, name].join('/')}`);
-    if (!isClaimed && (await isVacant([...folder, name]))) return name;
+    if (!isClaimed && (await isPathVacant([...folder, name]))) return name;
   }
   return nameWith('');
 }

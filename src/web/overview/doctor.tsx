@@ -13,7 +13,7 @@ import { plural } from '../ui/format.js';
 import { Icon } from '../ui/icons.js';
 import { Badge, toneIcon } from '../ui/indicators.js';
 import { useLoad, type LoadedData } from '../ui/load.js';
-import { Message } from '../ui/message.js';
+import { MessageText } from '../ui/message.js';
 import { Card } from '../ui/page.js';
 import { href } from '../ui/router.js';
 import { Loaded } from '../ui/states.js';
@@ -64,7 +64,7 @@ function Item({ point }: { readonly point: DoctorCheck }) {
           {THREATS[threat]} {partition !== undefined && <Badge>Partition {partition}</Badge>}
         </h3>
         <p class="muted break">
-          <Message text={message} />
+          <MessageText text={message} />
         </p>
         {state === 'open' && link === undefined && command !== null && (
           <Copyable text={command} label="Copy the command" />

@@ -9,7 +9,7 @@ import { formatAgo, formatLocalTime } from '../ui/format.js';
 import { Icon } from '../ui/icons.js';
 import { Notice, toneIcon, type Tone } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
-import { Message } from '../ui/message.js';
+import { MessageText } from '../ui/message.js';
 import { Card, Page, Tabs } from '../ui/page.js';
 import { useIsCluster } from '../ui/pool-status.js';
 import { href } from '../ui/router.js';
@@ -59,7 +59,7 @@ function EventList({
           <Icon name={toneIcon(toneOf(event))} />
           <span class="grow">
             <span class="visually-hidden">{event.severity}: </span>
-            <Message text={event.message} />
+            <MessageText text={event.message} />
             {'node' in event && <span class="muted small"> {placeText(event)}</span>}
           </span>
           <time class="muted small nowrap" title={formatLocalTime(event.time)}>

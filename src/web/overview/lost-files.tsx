@@ -36,7 +36,7 @@ const COLUMNS: readonly Column<ListedLoss>[] = [
   },
 ];
 
-export function LostFiles({ status: { backups } }: { readonly status: StatusReport }) {
+export function UnreadableFilesCard({ status: { backups } }: { readonly status: StatusReport }) {
   const load = useLoad(() => control({ verb: 'lost-list', givenUp: false }), []);
   const putBack = (name: string) =>
     startTask(`Repair of lost files from "${name}"`, { verb: 'lost-from-backup', name, unverified: false });

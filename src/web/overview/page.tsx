@@ -13,7 +13,7 @@ import { EventsPage, RecentEvents } from './events.js';
 import { Figures } from './figures.js';
 import { FullPool } from './full-pool.js';
 import { isReportedJobActive, jobName, JobProgress } from './job-progress.js';
-import { hasUnreadableFiles, LostFiles } from './lost-files.js';
+import { hasUnreadableFiles, UnreadableFilesCard } from './lost-files.js';
 import './overview.css';
 import { PartitionTable } from './partitions.js';
 import { TrafficPanel } from './traffic.js';
@@ -34,7 +34,7 @@ function Overview({ status }: { readonly status: StatusReport }) {
   return (
     <>
       <Verdict status={status} open={doctor.error === undefined ? doctor.data?.open : undefined} />
-      {hasUnreadableFiles(status) && <LostFiles status={status} />}
+      {hasUnreadableFiles(status) && <UnreadableFilesCard status={status} />}
       <FullPool status={status} />
       {status.quotas !== undefined && status.quotas.nearly_full > 0 && (
         <Notice tone="warning">

@@ -9,7 +9,7 @@ import { Button } from '../ui/button.js';
 import { plural } from '../ui/format.js';
 import { Icon } from '../ui/icons.js';
 import { toneIcon } from '../ui/indicators.js';
-import { Message } from '../ui/message.js';
+import { MessageText } from '../ui/message.js';
 import { HEALTH } from '../ui/pool-status.js';
 import { href } from '../ui/router.js';
 import { hasUnreadableFiles } from './lost-files.js';
@@ -185,7 +185,7 @@ function List({ messages }: { readonly messages: readonly string[] }) {
     <ul>
       {messages.map((text) => (
         <li key={text}>
-          <Message text={text} />
+          <MessageText text={text} />
         </li>
       ))}
     </ul>
@@ -206,7 +206,7 @@ export function Verdict({ status, open }: { readonly status: StatusReport; reado
       <div class="grow">
         <h2>{headline}</h2>
         <p>
-          <Message text={remedy} />
+          <MessageText text={remedy} />
         </p>
         {details.length > 0 && <List messages={details} />}
         {notes.length > 0 && (

@@ -8,7 +8,7 @@ import { Button } from '../ui/button.js';
 import { confirm } from '../ui/dialog.js';
 import { Notice, Progress } from '../ui/indicators.js';
 import { announceChange, useLoad } from '../ui/load.js';
-import { Message } from '../ui/message.js';
+import { MessageText } from '../ui/message.js';
 import { runWithToast } from '../ui/toast.js';
 import { KEPT_TEXT } from '../ui/undo.js';
 import { endTask, listTasks, startTask } from './requests.js';
@@ -69,13 +69,13 @@ function Ended({ task }: { readonly task: TaskReport }) {
   return (
     <>
       <p role="status">
-        <Message text={results.map(({ message }) => message).join(' ')} />
+        <MessageText text={results.map(({ message }) => message).join(' ')} />
       </p>
       {details.length > 0 && (
         <ul tabIndex={0}>
           {details.map((line) => (
             <li key={line}>
-              <Message text={shownName(line)} />
+              <MessageText text={shownName(line)} />
             </li>
           ))}
         </ul>

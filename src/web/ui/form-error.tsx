@@ -2,7 +2,7 @@
 import { createContext, type ComponentChildren } from 'preact';
 import { ApiError } from '../api/client.js';
 import { errorMessage } from './format.js';
-import { Message } from './message.js';
+import { MessageText } from './message.js';
 
 export interface FormError {
   /** The id of the control beside which it stands. Without one, it stands below the form. */
@@ -35,5 +35,5 @@ export function placeError(form: HTMLFormElement, error: unknown): FormError {
   );
   const control = findControl(controls, error);
   const brief = control !== undefined && error instanceof ApiError ? error.brief : undefined;
-  return { controlId: control?.id, content: <Message text={brief ?? errorMessage(error)} labels={labels} /> };
+  return { controlId: control?.id, content: <MessageText text={brief ?? errorMessage(error)} labels={labels} /> };
 }

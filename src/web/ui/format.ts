@@ -34,7 +34,7 @@ export function punctuated(text: string): string {
   return /[.!?]$/.test(capitalised) ? capitalised : `${capitalised}.`;
 }
 
-/** Returns an error's message, followed by its hint if it has one. `Message` or a toast must show it. */
+/** Returns an error's message, followed by its hint if it has one. `MessageText` or a toast must show it. */
 export function errorMessage(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   const hint =

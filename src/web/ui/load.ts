@@ -17,7 +17,7 @@ export const ONCE = Infinity;
 const FOLLOW_MS = 4000;
 /** The audit log has a line for each request of an S3 user. */
 const USER_FOLLOW_MS = 30_000;
-/** A costly answer, such as the space of a large tree, keeps the daemon busy for no more than this share of the time. */
+/** A costly answer, such as the space of a large tree, keeps the daemon busy for at most this share of the time. */
 const BUSY_SHARE = 0.05;
 
 const changes = new EventTarget();

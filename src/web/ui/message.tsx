@@ -2,7 +2,7 @@
 import { messageParts, type OptionLabels } from '../../frontend/console/api/remedies.js';
 import { errorMessage, punctuated } from './format.js';
 
-export function Message({ text, labels }: { readonly text: string; readonly labels?: OptionLabels }) {
+export function MessageText({ text, labels }: { readonly text: string; readonly labels?: OptionLabels }) {
   const parts = messageParts(punctuated(text), labels).map((part, at) => {
     if (part.kind !== 'link') return part.kind === 'words' ? part.text : <code key={at}>{part.text}</code>;
     return (
@@ -15,5 +15,5 @@ export function Message({ text, labels }: { readonly text: string; readonly labe
 }
 
 export function ErrorMessage({ error }: { readonly error: unknown }) {
-  return <Message text={errorMessage(error)} />;
+  return <MessageText text={errorMessage(error)} />;
 }

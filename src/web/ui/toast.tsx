@@ -5,7 +5,7 @@ import { errorMessage } from './format.js';
 import { Icon } from './icons.js';
 import { toneIcon, type Tone } from './indicators.js';
 import { announceChange, ObservableValue, useStore } from './load.js';
-import { Message } from './message.js';
+import { MessageText } from './message.js';
 
 /** More toasts would cover a phone's screen. */
 const TOASTS_MAX = 3;
@@ -55,7 +55,7 @@ export function Toasts() {
         <div key={id} class={`toast tone-${tone}`}>
           <Icon name={toneIcon(tone)} size={18} />
           <p class="grow">
-            <Message text={message} />
+            <MessageText text={message} />
           </p>
           <Button
             variant="ghost"

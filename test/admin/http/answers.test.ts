@@ -35,6 +35,7 @@ t.test('the answers are as the table declares them', async (t) => {
 t.test('the answers about what protects the pool are as the table declares them', async (t) => {
   const call = checking(t);
   const { id } = await call('alert-add', { type: 'webhook', target: (await startWebhook(t)).url });
+  await call('alert-set', { id, level: 'info' });
   await call('alert-list', {});
   await call('scrub-schedule', { days: 0 });
   await call('doctor', {});

@@ -121,6 +121,7 @@ t.test('* does not reach what names a path or a command, or controls access to t
     'target-set',
     'alert-remove-all',
     'alert-add',
+    'alert-set',
     'alert-remove',
     'console-password',
     'server-start',

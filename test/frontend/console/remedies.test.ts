@@ -1,4 +1,4 @@
-/** Renders every message of the daemon as the console does, and finds no command or option that a page stands in for. */
+/** Renders every message of the daemon as the console does, and finds no remedy that needlessly leads to the shell. */
 import { glob, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';

@@ -104,6 +104,7 @@ async function alerts(t: Test, { call }: Lab): Promise<void> {
   const { id } = await call('alert-add', { type: 'webhook', target: hook.url });
   t.match(await call('alert-test', { id }), [{ error: null }]);
   await call('alert-list', {});
+  await call('alert-set', { id, level: 'critical' });
   await call('alert-remove', { id });
   await call('target-add', { name: 'live', kind: 'webhook', url: hook.url });
   await call('target-test', { name: 'live' });

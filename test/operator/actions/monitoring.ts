@@ -70,6 +70,15 @@ export const monitoringActions: readonly Action[] = [
     },
   },
   {
+    name: 'API alert-set',
+    operations: ['alert-set'],
+    routes: ['endpoint'],
+    async plan(world) {
+      const { id } = await newReceiver(world);
+      return { command: (api) => api.call('alert-set', { id, level: 'info' }), sets: { [`alert/${id}/level`]: 'info' } };
+    },
+  },
+  {
     name: 'API alert-remove',
     operations: ['alert-remove'],
     routes: ['endpoint'],

@@ -77,7 +77,7 @@ export function damageRemedy({ name, damage }: Pick<BackupReport, 'name' | 'dama
   return `"ostraka backup check ${pool} ${name}" has the details${forget}.`;
 }
 
-/** Returns true if the schedule does not run, because the pool is empty and the destination has another pool's files. */
+/** Returns true if the schedule waits, because the pool is empty and the destination has another pool's files. */
 export function awaitsRestore({ last_good: good, last_failure: failure }: BackupReport): boolean {
   return good === null && failure?.code === 'EEXIST';
 }

@@ -1,4 +1,4 @@
-/** The long work that the operator starts in the console, and that the daemon completes. The browser imports this file. */
+/** The work that the operator starts in the console, and the daemon completes. The browser imports this file. */
 import type { SerialisedError } from '../../../base/serialised-error.js';
 
 /** GET lists the tasks, POST starts one, and DELETE stops one or takes an ended one off the list. */
@@ -14,7 +14,7 @@ export interface NewTask {
 
 /** The answers of one partition so far. */
 export interface TaskPart {
-  /** It is absent in a task of one pool or partition. */
+  /** Absent in a task of one pool or partition. */
   readonly partition?: number | undefined;
   readonly answer?: unknown;
   readonly error?: SerialisedError | undefined;

@@ -201,8 +201,8 @@ export class FileRoutes {
   }
 
   /**
-   * `path` is the present one, if the browser has renamed a directory meanwhile. `within` is the directory that the user
-   * has chosen, which must not come back if somebody else has renamed or deleted it.
+   * `path` is the present one, if the browser has renamed a directory meanwhile. `within` is the directory that the
+   * user has chosen, which must not come back if somebody else has renamed or deleted it.
    */
   async #finishUpload(call: ConsoleCall): Promise<void> {
     const within = call.query.has('within') ? parsePathParameter(call, 'within') : [];
