@@ -32,8 +32,9 @@ function revocationOf(accounts: AccountView, id: string, secret: string): string
   if (key?.secret !== secret) return `the root key was deleted or replaced. ${renewal}`;
   if (key.expiresSeconds !== undefined) return `the root key was rotated, and keeps its expiry. ${renewal}`;
   if (key.disabled) return `the root key stays disabled. ${renewal}`;
-  if (user?.disabled === true)
-    {return `the user "${ROOT_USER}" stays disabled until you enable it with "ostraka user enable".`;}
+  if (user?.disabled === true) {
+    return `the user "${ROOT_USER}" stays disabled until you enable it with "ostraka user enable".`;
+  }
   return user?.policies.includes('admin') === true ? undefined : `the user "${ROOT_USER}" lacks the policy "admin".`;
 }
 

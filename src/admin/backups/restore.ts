@@ -140,6 +140,10 @@ export const restoreOperations = [
               return restoreCluster(backupContext, open, 0, options, work);
             });
           });
+        // The schedule has only waited for this restore, and tries again by itself.
+        const hasWaited = backup?.lastGood === undefined && backup?.lastFailure?.code === 'EEXIST';
+        if (hasWaited && request.dryRun !== true)
+          await backups.definitions.update(backup.name, { lastFailure: undefined });
         return { received };
       });
     },

@@ -73,6 +73,7 @@ export function sheetLines(pool: string, name: string, made: Sheet): string[] {
     'On a new machine, install Ostraka and run:',
     ...made.commands.map((line) => `  ${line}`),
     '',
+    'Or add the backup in the console of a new pool, and restore its newest point there.',
     'This sheet holds no secret. Keep it, and all that it asks for, away from this machine.',
   ];
 }

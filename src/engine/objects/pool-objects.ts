@@ -244,8 +244,9 @@ export class PoolObjects implements api.ObjectStore {
       const walker = new KeyWalker(metadataStore, clock, bucket.directory).visibleTo(access);
       const listing = await listBucketKeys(walker, options, spans);
       const isEmpty = listing.objects.length + listing.prefixes.length === 0;
-      if (isEmpty && options.after === '' && options.limit > 0)
-        {await access?.checkEmptyListing(inBytes(options).prefix);}
+      if (isEmpty && options.after === '' && options.limit > 0) {
+        await access?.checkEmptyListing(inBytes(options).prefix);
+      }
       return listing;
     };
     return readSteadily(this.#options, listedRange(bucket, options), () =>

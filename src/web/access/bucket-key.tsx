@@ -7,7 +7,7 @@ import { control, fieldError } from '../api/client.js';
 import { formatPolicy } from '../buckets/policy.js';
 import { Button } from '../ui/button.js';
 import { FormDialog } from '../ui/dialog.js';
-import { Select, TextField, useForm } from '../ui/field.js';
+import { Checkbox, Select, TextField, useForm } from '../ui/field.js';
 import { useLoad } from '../ui/load.js';
 import { fetchAccountNames } from './parts.js';
 import { SecretDialog } from './secret-dialog.js';
@@ -49,13 +49,18 @@ export function BucketSelect(field: {
 }
 
 /** The policy gets the name of the user. @throws ApiError */
-async function createKey(user: string, document: string): Promise<NewKeyReport> {
+async function createKey(user: string, document: string, reuseName: boolean): Promise<NewKeyReport> {
   // An existing user may have other rights, which the key would get too.
-  const taken = await Promise.all([fetchAccountNames('user'), fetchAccountNames('policy')]);
-  if (taken.flat().includes(user)) throw fieldError('user', 'A user or a policy has this name already.');
-  await control({ verb: 'policy-create', name: user, document, replace: false });
+  const users = await fetchAccountNames('user');
+  if (users.includes(user)) throw fieldError('user', 'A user has this name already.');
+  const policies = await allPages({ request: control }, 'policy-list');
+  const present = policies.find(({ policy }) => policy === user);
+  // The deletion of a user leaves its policy behind.
+  const isLeftOver = present?.attachment_count === 0 && !present.built_in;
+  if (present !== undefined && !(isLeftOver && reuseName)) throw fieldError('user', 'A policy has this name already.');
+  await control({ verb: 'policy-create', name: user, document, replace: isLeftOver });
   try {
-    return await control({ verb: 'key-create', user, policies: [user] });
+    return await control({ verb: 'key-create', user, policies: [user], reuseName });
   } catch (error) {
     await control({ verb: 'policy-delete', name: user });
     throw error;
@@ -67,7 +72,7 @@ function BucketKeyDialog({ bucket, onClose }: { readonly bucket: string | undefi
   const [created, setCreated] = useState<NewKeyReport | undefined>(undefined);
   if (created !== undefined) return <SecretDialog created={created} onClose={onClose} />;
   const create = async () => {
-    setCreated(await createKey(form.user.trim(), policyForBucket(form.bucket, form.rights)));
+    setCreated(await createKey(form.user.trim(), policyForBucket(form.bucket, form.rights), form.reuses));
     return false;
   };
   return (
@@ -80,6 +85,12 @@ function BucketKeyDialog({ bucket, onClose }: { readonly bucket: string | undefi
       <TextField label="Who will use it" required hint="A new user and its policy get this name." {...field('user')} />
       {bucket === undefined && <BucketSelect required {...field('bucket')} />}
       <Select label="It may" options={BUCKET_RIGHTS} {...field('rights')} />
+      <Checkbox
+        label="Reuse the name of a deleted user"
+        option="--reuse-name"
+        hint="Its unused policy is replaced. The key also gets what ACLs and bucket policies still grant to that name."
+        {...field('reuses')}
+      />
     </FormDialog>
   );
 }

@@ -73,6 +73,7 @@ function CreateDialog({ onClose }: { readonly onClose: () => void }) {
       {reuseName !== undefined && (
         <Checkbox
           label="Reuse the name"
+          option="--reuse-name"
           hint="The user gets whatever ACLs and policies still grant to this name."
           value={reuseName}
           onChange={setReuseName}

@@ -5,6 +5,7 @@
 import { useState } from 'preact/hooks';
 import type { ControlRequest } from '../../admin/operations.js';
 import { SUBCODES } from '../../base/subcodes.js';
+import { BACKUP_NAME, BACKUP_NAME_RULE } from '../../copies/backup/common/backup-name.js';
 import { ApiError, control, fieldError, hasCode } from '../api/client.js';
 import { poolSource } from '../files/pool-source.js';
 import { Button } from '../ui/button.js';
@@ -261,6 +262,7 @@ function repositoryKind(header: { readonly slots: readonly unknown[] } | null) {
 
 /** @throws ApiError */
 async function checkNameAndFolder({ name, path = '/' }: Request): Promise<void> {
+  if (!BACKUP_NAME.test(name)) throw fieldError('name', BACKUP_NAME_RULE);
   const { backups } = await control({ verb: 'backup-list' });
   if (backups.some((backup) => backup.name === name)) throw fieldError('name', 'Another backup has this name.');
   const view = { path: path.split('/').filter(Boolean), snapshot: undefined, deleted: false };

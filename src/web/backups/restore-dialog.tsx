@@ -5,7 +5,7 @@ import { shownName } from '../files/names.js';
 import { findVacantName, isPathVacant } from '../files/vacant-name.js';
 import { startTask } from '../tasks/requests.js';
 import { FormDialog } from '../ui/dialog.js';
-import { Select, TextField } from '../ui/field.js';
+import { Checkbox, Select, TextField } from '../ui/field.js';
 import { formatLocalTime } from '../ui/format.js';
 import { Notice } from '../ui/indicators.js';
 import { ONCE, useLoad } from '../ui/load.js';
@@ -21,12 +21,28 @@ const DOUBTS: Readonly<Record<NonNullable<PointReport['doubt']>, string>> = {
 
 const RULES = [{ value: '', label: 'Refuse the restore' }, ...OVERWRITE_OPTIONS] as const;
 
+function originalPlace({ paths = [] }: PointReport): string {
+  return paths.length === 1 ? paths.join() : '/';
+}
+
 /** A pool that replaces another gets its files back in their places. Anything else goes into a new folder. */
 async function proposePlace(name: string, point: PointReport, replacesPool: boolean): Promise<string> {
-  const [only = '/', second] = point.paths ?? [];
-  const original = second === undefined ? only : '/';
+  const original = originalPlace(point);
   if (replacesPool && (await isPathVacant(original.split('/').filter(Boolean)))) return original;
   return `/${await findVacantName([], (suffix) => `restored-${name}-${point.point}${suffix}`)}`;
+}
+
+/** Says, before the restore of another pool's point, when its buckets and settings will not come back. */
+function ReplacementNotice({ isEmpty }: { readonly isEmpty: boolean }) {
+  const advice = isEmpty
+    ? 'If this pool replaces the other, restore everything first. "Browse" downloads an urgent file meanwhile.'
+    : 'To get them, delete the files of this pool first, and then restore this very point.';
+  return (
+    <Notice tone="warning">
+      The other pool's buckets, quotas, schedules and alerts come back only if everything is restored to its place in an
+      empty pool. {advice}
+    </Notice>
+  );
 }
 
 export function RestoreBackupDialog({
@@ -44,11 +60,17 @@ export function RestoreBackupDialog({
   const [path, setPath] = useState('/');
   const poolPath = usePoolPath();
   const ownPool = usePoolStatus().data?.pool_id;
-  const replacesPool = paths === undefined && path.trim() === '/' && point.pool !== ownPool;
+  const isForeign = point.pool !== ownPool;
+  const isWhole = paths === undefined && path.trim() === '/';
+  const replacesPool = isForeign && isWhole;
+  const isEmpty = useLoad(() => isPathVacant(originalPlace(point).split('/').filter(Boolean)), []).data;
+  const [accounts, setAccounts] = useState(false);
   const proposed = useLoad(() => proposePlace(name, point, replacesPool), [replacesPool], ONCE);
   const [typed, setTyped] = useState<string | undefined>(undefined);
   const into = typed ?? proposed.data ?? '';
   const [rule, setRule] = useState<(typeof RULES)[number]['value']>('');
+  const isComplete = isWhole && isEmpty === true && poolPath(into) === originalPlace(point);
+  const isPartial = isForeign && typeof point.pool === 'string' && isEmpty !== undefined && into !== '' && !isComplete;
   const restore = () =>
     startTask(`Restore from "${name}" into ${poolPath(into)}`, {
       verb: 'backup-restore',
@@ -57,6 +79,7 @@ export function RestoreBackupDialog({
       path: poolPath(path),
       paths: paths && [...paths],
       into: poolPath(into),
+      accounts: (isPartial && isWhole && accounts) || undefined,
       overwrite: rule === '' ? undefined : rule,
     });
   return (
@@ -93,6 +116,15 @@ export function RestoreBackupDialog({
       />
       <Select label="Files that exist" option="--overwrite" options={RULES} value={rule} onChange={setRule} />
       <p class="muted">{rule === '' || rule === 'never' ? 'Nothing is replaced.' : KEPT_TEXT}</p>
+      {isPartial && <ReplacementNotice isEmpty={isEmpty} />}
+      {isPartial && isWhole && (
+        <Checkbox
+          label="Also restore its users, keys and policies"
+          option="--accounts"
+          value={accounts}
+          onChange={setAccounts}
+        />
+      )}
     </FormDialog>
   );
 }

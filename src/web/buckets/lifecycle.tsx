@@ -81,7 +81,12 @@ function RuleDialog({ rule, others, onClose, ...bucket }: RuleDialogProps) {
           error={taken ? 'Another rule has this name.' : undefined}
           {...field('id')}
         />
-        <TextField label="Prefix" mono hint="An empty prefix selects all objects." {...field('prefix')} />
+        <TextField
+          label="Prefix"
+          mono
+          hint="It has no leading slash, as in logs/. An empty one selects all objects."
+          {...field('prefix')}
+        />
       </div>
       <p class="muted">Fill in at least one of these actions.</p>
       <div class="field-grid">

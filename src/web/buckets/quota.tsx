@@ -133,6 +133,7 @@ export function QuotaDialog({ holder, quota, children, onClose }: DialogProps) {
     <FormDialog
       title={quota === undefined ? 'Set a quota' : `Quota of ${holder.name}`}
       submitLabel="Save"
+      disabled={form.bytes.trim() + form.inodes === ''}
       onSubmit={save}
       onClose={onClose}
     >

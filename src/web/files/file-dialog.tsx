@@ -18,7 +18,8 @@ export type FileDialogAction = Tab | 'share' | 'restore' | 'delete' | 'rename' |
 
 export const canDownload = ({ entry }: Item): boolean =>
   entry.type === 'file' && entry.deleted !== true && entry.customer_key !== true;
-export const canShare = (item: Item): boolean => canDownload(item) && item.view.snapshot === undefined;
+/** A link leads to the S3 server, which has only the present files of buckets. */
+export const canShare = (item: Item): boolean => canDownload(item) && item.folder.bucket !== undefined;
 
 /** Returns the tabs that the dialog of an entry has. Only the operator sees the history in the snapshots. */
 export function listFileTabs({ isWholePool }: FileSource, { entry, folder }: Item): readonly Tab[] {

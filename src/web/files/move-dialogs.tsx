@@ -27,7 +27,10 @@ async function rename({ source, item }: DialogProps, to: BrowserPath, done: stri
       throw fieldError('name', `${shownPath(to)} exists already. Nothing was changed.`);
     }
     if (hasCode(error, 'EXDEV')) {
-      throw new Error(`${errorText(error)} Use "mv" on the mount, which copies it instead.`, { cause: error });
+      throw new Error(
+        `${errorText(error)} Download it, upload it to the new place, and delete it here. "mv" on the mount does the same.`,
+        { cause: error },
+      );
     }
     throw error;
   }

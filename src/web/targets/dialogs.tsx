@@ -1,10 +1,12 @@
 /** The forms that add and edit a target, and add a rule. */
+import type { AnswerOf } from '../../admin/operations.js';
 import type { TargetReport } from '../../copies/targets/target-report.js';
 import { control } from '../api/client.js';
 import { FormDialog } from '../ui/dialog.js';
 import { Checkbox, Select, TextField, useForm } from '../ui/field.js';
-import { punctuated } from '../ui/format.js';
-import { runWithToast, toast } from '../ui/toast.js';
+import { errorMessage, punctuated } from '../ui/format.js';
+import { announceChange } from '../ui/load.js';
+import { toast } from '../ui/toast.js';
 
 type Kind = TargetReport['kind'];
 
@@ -18,14 +20,14 @@ const EXAMPLES: Readonly<Record<Kind, string>> = {
 
 /** Sends a test to a target, whose row then shows the outcome too. */
 export function testTarget(name: string): void {
-  const test = async () => {
-    const { warnings } = await control({ verb: 'target-test', name, connectOnly: false });
+  const answered = ({ warnings }: AnswerOf<'target-test'>) =>
     toast(
       ['The target has answered.', ...warnings.map(punctuated)].join(' '),
       warnings.length > 0 ? 'warning' : 'good',
     );
-  };
-  void runWithToast(test);
+  // The row keeps the failure, so the toast need not.
+  const failed = (error: unknown) => toast(`The test of ${name} has failed. ${errorMessage(error)}`, 'danger', false);
+  void control({ verb: 'target-test', name, connectOnly: false }).then(answered, failed).finally(announceChange);
 }
 
 function formOf(target: TargetReport | undefined) {

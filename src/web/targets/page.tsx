@@ -62,12 +62,13 @@ function State({ target }: { readonly target: TargetReport }) {
 const COLUMNS: readonly Column<TargetReport>[] = [
   {
     header: 'Target',
-    cell: ({ name, kind, address, arn }) => (
+    cell: ({ name, kind, address, arn, buckets }) => (
       <>
         <strong>{name}</strong>
         <p class="muted small break">
           {KIND_NAMES[kind]} at {address}
         </p>
+        {buckets.length > 0 && <p class="muted small break">Only for the buckets {buckets.join(', ')}</p>}
         <code class="small break">{arn}</code>
       </>
     ),

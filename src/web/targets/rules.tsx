@@ -61,6 +61,7 @@ export function TargetRules({ bucket }: { readonly bucket: string }) {
   const empty = (
     <Empty icon="link" title="No changes are sent">
       A rule sends the changes of this bucket to a <a href={href(['targets'])}>target</a>.
+      {targets.length === 0 && ' There is none that this bucket may use.'}
     </Empty>
   );
   const button = (rule: Rule) => (

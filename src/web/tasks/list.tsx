@@ -24,7 +24,7 @@ function confirmUndo(task: TaskReport, { snapshot, path }: UndoReport, partition
   const request = { verb: 'snapshot-restore', name: snapshot, undo: true, ...requestPaths(names, names) } as const;
   confirm({
     title: 'Undo the restore?',
-    message: `What it has replaced in ${shownName(path)} comes back. ${KEPT_TEXT}`,
+    message: `What it has replaced in ${shownName(path)} comes back, also in place of later changes. ${KEPT_TEXT}`,
     confirmLabel: 'Undo',
     danger: false,
     async run() {

@@ -22,8 +22,9 @@ const OPTION = /(?<![\w/"-])--[a-z][\w-]*/;
 
 function textOf(node: ts.Node): string | undefined {
   if (ts.isStringLiteralLike(node)) return node.text;
-  if (ts.isTemplateExpression(node))
-    {return node.head.text + node.templateSpans.map(({ literal }) => `X${literal.text}`).join('');}
+  if (ts.isTemplateExpression(node)) {
+    return node.head.text + node.templateSpans.map(({ literal }) => `X${literal.text}`).join('');
+  }
   if (!ts.isBinaryExpression(node) || node.operatorToken.kind !== ts.SyntaxKind.PlusToken) return undefined;
   return (textOf(node.left) ?? 'X') + (textOf(node.right) ?? 'X');
 }
@@ -40,8 +41,9 @@ async function messagesIn(path: string): Promise<string[]> {
   const messages: string[] = [];
   const visit = (node: ts.Node): void => {
     const text = textOf(node);
-    if (text !== undefined && /(: |")ostraka |--[a-z]/.test(text))
-      {messages.push(isCause(node) ? text : `It failed. ${text}`);}
+    if (text !== undefined && /(: |")ostraka |--[a-z]/.test(text)) {
+      messages.push(isCause(node) ? text : `It failed. ${text}`);
+    }
     if (text === undefined || !ts.isBinaryExpression(node)) ts.forEachChild(node, visit);
   };
   if (/ostraka |--[a-z]/.test(source)) visit(ts.createSourceFile(path, source, ts.ScriptTarget.Latest, true));
@@ -76,6 +78,20 @@ t.test('no page prints a command that another page stands in for', async (t) => 
   }
   // Only the command chooses the administrators of a provider.
   t.same(commands.filter(findRemedy), ['sso set']);
+});
+
+t.test('the commands that are put together from parts have their places too', async (t) => {
+  const ofAccounts = ['user', 'group', 'policy'].flatMap((kind) => [`${kind} list`, `${kind} show`]);
+  const ofDoctor = [
+    'snapshot include tank /tmp',
+    'snapshot schedule tank --daily 30',
+    'bucket secure tank',
+    'alert set tank 1',
+  ];
+  t.same(
+    [...ofAccounts, ...ofDoctor].filter((command) => findRemedy(command) === undefined),
+    [],
+  );
 });
 
 t.test('a command becomes a link, and an option a label or nothing', async (t) => {

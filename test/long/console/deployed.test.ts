@@ -84,9 +84,14 @@ await t.test('a deployed console', { ...needsChromium, timeout: 600_000 }, async
     await screenshots(later, 'awaits-restore');
     await visit(later, '#/backups/cloud');
     await later.getByRole('button', { name: /^Restore point/ }).click();
+    await later.getByLabel('Folder or file to restore').fill('/photos');
+    await dialog(later).getByText('restore everything first').waitFor();
+    await later.getByLabel('Folder or file to restore').fill('/');
+    await dialog(later).getByText('restore everything first').waitFor({ state: 'detached' });
     await button(dialog(later), 'Restore').click();
     await later.getByText('was restored into /.').waitFor();
     await screenshots(later, 'restored');
+    t.match(await fresh.json(['backup', 'list', fresh.name]), { backups: [{ last_failure: null }] });
     t.ok(photo.equals(await readFile(fresh.at('photos/beach.jpg'))));
     await visit(later, '#/buckets');
     await row(later, /photos.*ann/).waitFor();

@@ -75,7 +75,10 @@ export const monitoringActions: readonly Action[] = [
     routes: ['endpoint'],
     async plan(world) {
       const { id } = await newReceiver(world);
-      return { command: (api) => api.call('alert-set', { id, level: 'info' }), sets: { [`alert/${id}/level`]: 'info' } };
+      return {
+        command: (api) => api.call('alert-set', { id, level: 'info' }),
+        sets: { [`alert/${id}/level`]: 'info' },
+      };
     },
   },
   {

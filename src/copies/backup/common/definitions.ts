@@ -27,6 +27,7 @@ import { PERIODS } from '../../../pool/jobs/snapshot-schedule.js';
 import { BACKUPS_MAX, SCHEDULE_COUNT_MAX } from '../../../pool/limits.js';
 import { sealedDestination } from '../../../pool/secrets/plain-rows.js';
 import { ownedSchema } from './owned-ranges.js';
+import { BACKUP_NAME, BACKUP_NAME_RULE } from './backup-name.js';
 import {
   damageSchema,
   failureSchema,
@@ -225,18 +226,9 @@ function decode(name: string, value: Uint8Array, secrets: StoredSecrets): Backup
   }
 }
 
-/**
- * Checks that a name is valid for a backup. The name becomes part of a key and of the names of snapshots.
- * @throws OperatingError EINVAL
- */
+/** @throws OperatingError EINVAL */
 export function checkBackupName(name: string): void {
-  if (!/^[A-Za-z\d][\w.-]{0,63}$/.test(name)) {
-    refuse(
-      'EINVAL',
-      'the name of the backup is not valid',
-      'Begin with a letter or a digit, and use at most 64 of those, dots, dashes and underscores.',
-    );
-  }
+  if (!BACKUP_NAME.test(name)) refuse('EINVAL', 'the name of the backup is not valid', BACKUP_NAME_RULE);
 }
 
 export function noSuchBackup(name: string): never {

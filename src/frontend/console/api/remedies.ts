@@ -34,7 +34,7 @@ const REMEDIES: readonly Remedy[] = [
   { commands: /^(status|doctor|receive .*--abort)/, ...on('Overview') },
   { commands: /^cluster status/, ...on('Cluster') },
   { commands: /^versions/, ...on('Files') },
-  { commands: /^(du|snapshot (purge|exclude))/, ...on('Space') },
+  { commands: /^(du|snapshot (purge|exclude|include))/, ...on('Space') },
   { commands: /^snapshot schedule/, ...on('Snapshots', 'snapshots?schedule') },
   { commands: /^snapshot (create|list|restore)/, ...on('Snapshots') },
   { commands: /^backup run/, ...on('Backups'), action: 'run the backup', noun: 'a run of the backup' },
@@ -49,11 +49,11 @@ const REMEDIES: readonly Remedy[] = [
   { commands: /^lifecycle confirm/, ...on('Buckets'), action: 'confirm the rules' },
   { commands: /^(bucket (create|list|secure|set|show)|lifecycle (list|remove|set|show))/, ...on('Buckets') },
   { commands: /^user disable/, ...on('Users', 'access/users'), noun: 'disabling the user' },
-  { commands: /^user (enable|set|show)/, ...on('Users', 'access/users') },
+  { commands: /^user (enable|list|set|show)/, ...on('Users', 'access/users') },
   { commands: /^group remove/, ...on('Groups', 'access/groups'), action: 'remove the user from the group' },
-  { commands: /^group add/, ...on('Groups', 'access/groups') },
+  { commands: /^group (add|list|show)/, ...on('Groups', 'access/groups') },
   { commands: /^key (create|delete|enable|list|rotate)/, ...on('Keys', 'access/keys') },
-  { commands: /^policy (attach|detach)/, ...on('Policies', 'access/policies') },
+  { commands: /^policy (attach|detach|list|show)/, ...on('Policies', 'access/policies') },
   { commands: /^sso (list|set)/, ...on('Single sign-on', 'access/sso') },
   { commands: /^quota (list|set|show)/, ...on('Quotas') },
   { commands: /^target resync/, ...on('Targets'), action: 'copy what the target lacks' },
@@ -76,7 +76,7 @@ export type OptionLabels = ReadonlyMap<string, string>;
 const COMMAND = /(?:\b([Rr]un|with) )?"ostraka ([^"]+)"|(?:\b([Rr]un|with))?: ostraka (.+?)(?=\.?$)/g;
 /** A quotation, which is a user's text, or else an option with the verb before it and a value after it. */
 const OPTION =
-  /"[^"]*"|(?:\b([Aa]dd|[Gg]ive|[Uu]se) )?(?<![\w/-])(--[a-z][a-z-]*)( [A-Z]+\b| token-file| credentials)?/g;
+  /"[^"]*"|(?:\b([Aa]dd|[Gg]ive|[Uu]se) )?(?<![\w/-])(--[a-z][a-z-]*)( [A-Z]+\b| token-file| credentials|(?: with)? always(?:, if-newer or never)?| never)?/g;
 /** Stands for a command while the rest of the message is divided. */
 const MARK = '\0';
 

@@ -10,7 +10,7 @@ import type { PoolNamespace } from '../../../../src/engine/filesystem/pool-names
 import { SavedState } from '../../../../src/engine/history/snapshots/saved-state.js';
 import { isDirectory, isRegular } from '../../../../src/engine/namespace/api/modes.js';
 import { extentOfRow } from '../../../../src/engine/namespace/content/content.js';
-import { coveredBytes } from '../../../../src/engine/namespace/transactions/blob-usage.js';
+import { coveredBytes as coverage } from '../../../../src/engine/namespace/transactions/blob-usage.js';
 import { SAVED_GENERATION } from '../../../../src/metadata/index/schema/snapshot-rows.js';
 import { parseExtentKey } from '../../../../src/metadata/index/schema/tables.js';
 import { lateIndex } from '../../../metadata/index/late-index.js';
@@ -63,12 +63,15 @@ async function coveredBytes({ index }: Pool): Promise<number> {
 /** Counts the data that saved extents have and no live one has. What several of them share counts once. */
 async function bytesOnlyInSnapshots({ index }: Pool): Promise<number> {
   const rows = (await rowsByTable(index)).get('e') ?? [];
-  const uses = rows.map((row) => ({ ...extentOfRow(row), isSaved: parseExtentKey(row.key).generation >= SAVED_GENERATION }));
+  const uses = rows.map((row) => ({
+    ...extentOfRow(row),
+    isSaved: parseExtentKey(row.key).generation >= SAVED_GENERATION,
+  }));
   const inline = uses.filter(({ kind, isSaved }) => kind === 'inline' && isSaved);
   let bytes = inline.reduce((sum, each) => sum + each.bytes, 0);
   const ranges = uses.flatMap((use) => (use.kind === 'blob' ? { ...use, weight: 1 as const } : []));
   for (const own of Map.groupBy(ranges, ({ blob }) => blob).values()) {
-    bytes += coveredBytes(own).once - coveredBytes(own.filter(({ isSaved }) => !isSaved)).once;
+    bytes += coverage(own).once - coverage(own.filter(({ isSaved }) => !isSaved)).once;
   }
   return bytes;
 }
@@ -219,7 +222,11 @@ class History {
     const { total, unnamed } = await namespace.history.space([], 3);
     assert.deepEqual(
       [total.liveBytes, total.snapshotBytes, unnamed],
-      [namespace.metadataStore.counters.usedBytes, await bytesOnlyInSnapshots(this.pool), { liveBytes: 0, snapshotBytes: 0 }],
+      [
+        namespace.metadataStore.counters.usedBytes,
+        await bytesOnlyInSnapshots(this.pool),
+        { liveBytes: 0, snapshotBytes: 0 },
+      ],
     );
     await this.#checkVersions();
   }
