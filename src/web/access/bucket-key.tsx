@@ -67,8 +67,15 @@ async function createKey(user: string, document: string, reuseName: boolean): Pr
   }
 }
 
+interface KeyForm {
+  readonly user: string;
+  readonly bucket: string;
+  readonly rights: BucketRights;
+  readonly reuses: boolean;
+}
+
 function BucketKeyDialog({ bucket, onClose }: { readonly bucket: string | undefined; readonly onClose: () => void }) {
-  const { form, field } = useForm({ user: '', bucket: bucket ?? '', rights: 'read-write' });
+  const { form, field } = useForm<KeyForm>({ user: '', bucket: bucket ?? '', rights: 'read-write', reuses: false });
   const [created, setCreated] = useState<NewKeyReport | undefined>(undefined);
   if (created !== undefined) return <SecretDialog created={created} onClose={onClose} />;
   const create = async () => {
