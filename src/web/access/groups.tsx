@@ -1,7 +1,7 @@
 /** The list of groups, and the page of one group. */
 import { useState } from 'preact/hooks';
 import { control } from '../api/client.js';
-import { Listing } from '../buckets/listing.js';
+import { Listing } from '../ui/listing.js';
 import { Button } from '../ui/button.js';
 import { FormDialog } from '../ui/dialog.js';
 import { TextField } from '../ui/field.js';

@@ -1,8 +1,9 @@
 /** Access keys: their table, and the dialogs that create and rotate one. */
 import { useState } from 'preact/hooks';
 import { DAY_SECONDS } from '../../base/limits.js';
+import { fetchAccountNames } from '../api/account-names.js';
 import { control } from '../api/client.js';
-import { Listing } from '../buckets/listing.js';
+import { Listing } from '../ui/listing.js';
 import { Button } from '../ui/button.js';
 import { browserNowMs } from '../ui/clock.js';
 import { confirm, FormDialog } from '../ui/dialog.js';
@@ -15,9 +16,9 @@ import { Card } from '../ui/page.js';
 import { Empty, Loaded } from '../ui/states.js';
 import type { Column } from '../ui/table.js';
 import { runWithToast } from '../ui/toast.js';
-import { BucketKeyButton } from './bucket-key.js';
-import { Links, fetchAccountNames } from './parts.js';
-import { SecretDialog } from './secret-dialog.js';
+import { BucketKeyButton } from '../buckets/bucket-key.js';
+import { Links } from './parts.js';
+import { SecretDialog } from '../ui/secret-dialog.js';
 import type { KeyReport, NewKeyReport } from '../../admin/accounts/reports.js';
 import { allPages } from '../../admin/paging.js';
 

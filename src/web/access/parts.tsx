@@ -1,6 +1,7 @@
 /** The parts that the views of users, groups and policies share. */
 import { Fragment, type ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
+import { fetchAccountNames } from '../api/account-names.js';
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { confirm, FormDialog } from '../ui/dialog.js';
@@ -12,7 +13,6 @@ import { href, navigate } from '../ui/router.js';
 import { Loaded } from '../ui/states.js';
 import type { MissingReport } from '../../admin/accounts/reports.js';
 import type { ControlRequest } from '../../admin/operations.js';
-import { allPages } from '../../admin/paging.js';
 
 type Kind = 'user' | 'group' | 'policy';
 
@@ -31,14 +31,6 @@ const BUILT_IN: ReadonlyMap<string, string> = new Map([
 /** Returns the description of a built-in policy, or undefined for any other. */
 export const builtInSummary = (policy: string): string | undefined => BUILT_IN.get(policy);
 export const accountLink = (kind: Kind, ...name: readonly string[]): string => href(['access', PLURALS[kind], ...name]);
-
-export async function fetchAccountNames(kind: Kind | 'role'): Promise<string[]> {
-  return (await allPages({ request: control }, `${kind}-list`)).map((each) => {
-    if ('role' in each) return each.role;
-    if ('policy' in each) return each.policy;
-    return 'user' in each ? each.user : each.group;
-  });
-}
 
 /** Shows names as links to the pages of their users, groups or policies. */
 export function Links({ kind, names }: { readonly kind: Kind; readonly names: readonly string[] }) {

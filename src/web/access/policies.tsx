@@ -1,7 +1,7 @@
 /** The list of identity policies, and the page of one policy. */
 import { useState } from 'preact/hooks';
 import { control } from '../api/client.js';
-import { Listing } from '../buckets/listing.js';
+import { Listing } from '../ui/listing.js';
 import { indented } from '../buckets/policy.js';
 import { Button } from '../ui/button.js';
 import { FormDialog } from '../ui/dialog.js';
@@ -15,7 +15,7 @@ import { navigate } from '../ui/router.js';
 import { Loaded } from '../ui/states.js';
 import type { Column } from '../ui/table.js';
 import { toast } from '../ui/toast.js';
-import { BucketSelect, policyForBucket } from './bucket-key.js';
+import { BucketSelect, policyForBucket } from '../buckets/bucket-key.js';
 import { builtInSummary, DeleteButton, Links, accountLink, Relation } from './parts.js';
 import type { PolicyReport, PolicyDetails } from '../../admin/accounts/reports.js';
 import { allPages } from '../../admin/paging.js';

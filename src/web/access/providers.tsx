@@ -3,7 +3,7 @@ import { useState } from 'preact/hooks';
 import type { ProviderReport } from '../../admin/sso/settings.js';
 import { SSO_CALLBACK_PATH } from '../../frontend/console/api/messages.js';
 import { control, fieldError } from '../api/client.js';
-import { Listing } from '../buckets/listing.js';
+import { Listing } from '../ui/listing.js';
 import { Button } from '../ui/button.js';
 import { confirm, Dialog, FormDialog } from '../ui/dialog.js';
 import { Checkbox, TextArea, TextField, useForm } from '../ui/field.js';

@@ -1,6 +1,7 @@
 /** The policy tester. It asks the S3 server's own authoriser, as `ostraka policy test` does. */
 import { useLayoutEffect, useState } from 'preact/hooks';
 import { ACTIONS, actionResourceKind, type PolicyAction } from '../../frontend/s3/policy/actions.js';
+import { fetchAccountNames } from '../api/account-names.js';
 import { control } from '../api/client.js';
 import { indented } from '../buckets/policy.js';
 import { Button } from '../ui/button.js';
@@ -10,7 +11,7 @@ import { Notice } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
 import { Card, Facts } from '../ui/page.js';
 import { Empty, Loading } from '../ui/states.js';
-import { Links, fetchAccountNames } from './parts.js';
+import { Links } from './parts.js';
 import type { ControlRequest } from '../../admin/operations.js';
 
 type TestRequest = ControlRequest<'policy-test'>;

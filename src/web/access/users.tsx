@@ -1,7 +1,7 @@
 /** The list of S3 users, and the page of one user. */
 import { useState } from 'preact/hooks';
 import { ApiError, control } from '../api/client.js';
-import { Listing } from '../buckets/listing.js';
+import { Listing } from '../ui/listing.js';
 import { QuotaCard, UsageBar, type QuotaView } from '../buckets/quota.js';
 import { Button } from '../ui/button.js';
 import { confirm, FormDialog } from '../ui/dialog.js';

@@ -4,7 +4,7 @@ import type { FileReport } from '../../copies/backup/restore/browse/file-report.
 import { api, ApiError, contentUrl, control } from '../api/client.js';
 import { EntryNameCell, factColumns, sortedEntries } from '../files/entry-table.js';
 import { Breadcrumbs } from '../files/folder.js';
-import { escapeName, escapePath, pathOfLink, shownName, type BrowserPath } from '../files/names.js';
+import { escapeName, escapePath, pathOfLink, shownName, type BrowserPath } from '../ui/names.js';
 import { usePages } from '../files/pages.js';
 import type { ListedEntry } from '../files/source.js';
 import { Button } from '../ui/button.js';

@@ -1,7 +1,7 @@
 /** Asks where a point in time, or a part of it, is to be restored, and starts that. */
 import { useState } from 'preact/hooks';
 import type { PointReport } from '../../copies/backup/common/results.js';
-import { shownName } from '../files/names.js';
+import { shownName } from '../ui/names.js';
 import { findVacantName, isPathVacant } from '../files/vacant-name.js';
 import { startTask } from '../tasks/requests.js';
 import { FormDialog } from '../ui/dialog.js';

@@ -15,7 +15,7 @@ import { Card } from '../ui/page.js';
 import { Loaded } from '../ui/states.js';
 import { Table, type Column } from '../ui/table.js';
 import { runWithToast } from '../ui/toast.js';
-import { Listing } from './listing.js';
+import { Listing } from '../ui/listing.js';
 
 const REFRESH_MS = 2000;
 

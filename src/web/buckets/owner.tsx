@@ -1,6 +1,6 @@
 /** Chooses the owner of a bucket, and says if the owner's policies do not let it use the bucket. */
 import { useState } from 'preact/hooks';
-import { fetchAccountNames } from '../access/parts.js';
+import { fetchAccountNames } from '../api/account-names.js';
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { FormDialog } from '../ui/dialog.js';

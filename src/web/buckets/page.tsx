@@ -1,6 +1,6 @@
 /** The Buckets page: the list at `#/buckets`, and the settings of one bucket at `#/buckets/NAME`. */
 import { useState } from 'preact/hooks';
-import { BucketKeyButton } from '../access/bucket-key.js';
+import { BucketKeyButton } from './bucket-key.js';
 import { chosenPartition, control, inPartition } from '../api/client.js';
 import { TargetRules } from '../targets/rules.js';
 import { Button } from '../ui/button.js';
@@ -16,7 +16,7 @@ import type { Column } from '../ui/table.js';
 import './buckets.css';
 import { CreateDialog, DeleteBucketDialog, OpenDialog } from './dialogs.js';
 import { Lifecycle } from './lifecycle.js';
-import { Listing } from './listing.js';
+import { Listing } from '../ui/listing.js';
 import { Migrations } from './migrations.js';
 import { OwnerDialog, OwnerRefusal } from './owner.js';
 import { Permitted } from './permitted.js';

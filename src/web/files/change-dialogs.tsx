@@ -6,7 +6,7 @@ import { TextField } from '../ui/field.js';
 import { plural } from '../ui/format.js';
 import { toast } from '../ui/toast.js';
 import type { DialogProps } from './preview.js';
-import { shownName } from './names.js';
+import { shownName } from '../ui/names.js';
 
 /** Returns a signal that aborts when the dialog has closed. */
 function useClosing(): AbortSignal {

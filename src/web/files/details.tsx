@@ -8,7 +8,7 @@ import { ONCE, useLoad } from '../ui/load.js';
 import { Facts } from '../ui/page.js';
 import { diskLook, usePoolStatus } from '../ui/pool-status.js';
 import { Loaded } from '../ui/states.js';
-import { shownName } from './names.js';
+import { shownName } from '../ui/names.js';
 import { fetchItemInodes } from './pool-source.js';
 import type { ItemProps } from './preview.js';
 import { itemPath, type Item } from './source.js';

@@ -9,7 +9,7 @@ import { saveUrl } from '../ui/save.js';
 import { Table, type Column } from '../ui/table.js';
 import { runWithToast } from '../ui/toast.js';
 import { canDownload, canShare, listFileTabs, type FileDialogAction } from './file-dialog.js';
-import { folderLink, guessFileKind, shownName, type BrowserPath } from './names.js';
+import { folderLink, guessFileKind, shownName, type BrowserPath } from '../ui/names.js';
 import { itemPath, type ListedEntry, type FileSource, type Item, type FolderListing, type View } from './source.js';
 
 interface EntryTableProps {

@@ -5,7 +5,7 @@ import { Dialog } from '../ui/dialog.js';
 import { Tabs } from '../ui/page.js';
 import { Details } from './details.js';
 import { History } from './history.js';
-import { shownName } from './names.js';
+import { shownName } from '../ui/names.js';
 import { Preview, type DialogProps } from './preview.js';
 import { type FileSource, type Item, itemPath } from './source.js';
 import { Versions } from './versions.js';

@@ -12,7 +12,7 @@ import { DeleteFileDialog } from './change-dialogs.js';
 import { FileTable, sortedEntries, viewLink } from './entry-table.js';
 import { FileDialog, type FileDialogAction } from './file-dialog.js';
 import { MoveDialog, RenameDialog } from './move-dialogs.js';
-import { shownName, type BrowserPath } from './names.js';
+import { shownName, type BrowserPath } from '../ui/names.js';
 import { usePages } from './pages.js';
 import { ROWS_STEP, usePlace } from './place.js';
 import { RestoreFileDialog } from './restore-dialogs.js';

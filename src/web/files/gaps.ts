@@ -1,7 +1,7 @@
 /** Says what a snapshot lacks on purpose. */
 import type { ListedSnapshot } from '../../admin/snapshots/reports.js';
 import { formatLocalTime } from '../ui/format.js';
-import { shownName } from './names.js';
+import { shownName } from '../ui/names.js';
 
 const PURGED = { running: 'is being purged', done: 'was purged', incomplete: 'was purged in part' } as const;
 

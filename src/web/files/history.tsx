@@ -8,7 +8,7 @@ import { Badge } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
 import { Loaded } from '../ui/states.js';
 import { Table, type Column } from '../ui/table.js';
-import { exactPath, type BrowserPath } from './names.js';
+import { exactPath, type BrowserPath } from '../ui/names.js';
 import { poolSource } from './pool-source.js';
 import { RestoreFileDialog } from './restore-dialogs.js';
 import type { Item } from './source.js';

@@ -10,7 +10,7 @@ import { toast } from '../ui/toast.js';
 import { checkTypedName } from './change-dialogs.js';
 import { sortedEntries } from './entry-table.js';
 import type { DialogProps } from './preview.js';
-import { shownName, type BrowserPath } from './names.js';
+import { shownName, type BrowserPath } from '../ui/names.js';
 import { usePages } from './pages.js';
 import { itemPath } from './source.js';
 import { followRename } from './upload-queue.js';

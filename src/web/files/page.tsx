@@ -22,7 +22,7 @@ import { zipChoice } from './entry-table.js';
 import './files.css';
 import { gapsText } from './gaps.js';
 import { Folder } from './folder.js';
-import { folderLink, pathOfLink, shownName } from './names.js';
+import { folderLink, pathOfLink, shownName } from '../ui/names.js';
 import { poolSource } from './pool-source.js';
 import { s3Source } from './s3-source.js';
 import { FileSearch } from './search.js';

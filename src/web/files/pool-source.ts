@@ -1,7 +1,7 @@
 /** The operator's files: the whole tree, through the routes below /api/files and the control requests. */
 import type { RemovalReport, TagsReport, StartedUploadReport } from '../../frontend/console/files/messages.js';
 import { api, ApiError, contentUrl, control, type Query, type RequestOptions } from '../api/client.js';
-import { escapeName, escapePath } from './names.js';
+import { escapeName, escapePath } from '../ui/names.js';
 import { itemObjectAddress, itemPath, type FileSource, type Item, type FolderListing } from './source.js';
 
 /** The progress bar moves once for each part. */

@@ -3,7 +3,7 @@ import { useState } from 'preact/hooks';
 import { formatBytes } from '../ui/format.js';
 import { ONCE, useLoad } from '../ui/load.js';
 import { Empty, Loaded } from '../ui/states.js';
-import { guessFileKind, shownName } from './names.js';
+import { guessFileKind, shownName } from '../ui/names.js';
 import type { FileSource, Item } from './source.js';
 
 /** A browser lays out this much text without delay. */

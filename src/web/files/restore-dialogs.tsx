@@ -8,7 +8,7 @@ import { Select, TextField } from '../ui/field.js';
 import { useIsCluster } from '../ui/pool-status.js';
 import { KEPT_TEXT, OVERWRITE_OPTIONS } from '../ui/undo.js';
 import { checkTypedName } from './change-dialogs.js';
-import { requestPaths, shownName, type BrowserPath } from './names.js';
+import { requestPaths, shownName, type BrowserPath } from '../ui/names.js';
 import type { DialogProps } from './preview.js';
 import { itemPath } from './source.js';
 import { useVacantName } from './vacant-name.js';

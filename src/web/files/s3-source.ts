@@ -1,6 +1,6 @@
 /** A user's files: the buckets and objects that the user's policies allow, through the S3 gateway. */
 import { ApiError, hasCode, s3, s3Url, s3Xml, shareAsUser } from '../api/client.js';
-import type { BrowserPath } from './names.js';
+import type { BrowserPath } from '../ui/names.js';
 import {
   itemObjectAddress,
   VERSIONS_PAGE,

@@ -11,7 +11,7 @@ import { Empty, Loaded } from '../ui/states.js';
 import { Table, type Column } from '../ui/table.js';
 import { EntryNameCell } from './entry-table.js';
 import { History } from './history.js';
-import { exactPath, folderLink, shownName, type BrowserPath } from './names.js';
+import { exactPath, folderLink, shownName, type BrowserPath } from '../ui/names.js';
 import { poolSource } from './pool-source.js';
 import { Versions } from './versions.js';
 

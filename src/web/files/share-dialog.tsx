@@ -8,7 +8,7 @@ import { Select, TextField } from '../ui/field.js';
 import { formatLocalTime, sentence } from '../ui/format.js';
 import { Notice } from '../ui/indicators.js';
 import type { DialogProps } from './preview.js';
-import { shownName } from './names.js';
+import { shownName } from '../ui/names.js';
 
 /** In seconds. S3 allows a week at most. */
 const LIFETIMES = [

@@ -3,7 +3,7 @@ import type { ReplacedFiles } from '../ui/undo.js';
 import type { ShareReport } from '../../admin/access/reports.js';
 import type { EntryReport, ListingReport, TagsReport } from '../../frontend/console/files/messages.js';
 import { ApiError } from '../api/client.js';
-import type { BrowserPath } from './names.js';
+import type { BrowserPath } from '../ui/names.js';
 import type { VersionReport } from '../../admin/versions/operations.js';
 
 export type ListedEntry = EntryReport;

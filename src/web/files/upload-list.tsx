@@ -5,7 +5,7 @@ import { Icon } from '../ui/icons.js';
 import { Notice, Progress } from '../ui/indicators.js';
 import { useStore } from '../ui/load.js';
 import { Card } from '../ui/page.js';
-import { shownName } from './names.js';
+import { shownName } from '../ui/names.js';
 import { dismiss, isUnderWay, resume, uploads, type QueuedUpload } from './upload-queue.js';
 
 /** More rows would push the folder off the screen. */

@@ -5,7 +5,7 @@
 import { ApiError, hasCode } from '../api/client.js';
 import { after } from '../ui/clock.js';
 import { announceChange, ObservableValue } from '../ui/load.js';
-import type { BrowserPath } from './names.js';
+import type { BrowserPath } from '../ui/names.js';
 import { type FileSource, type UploadTransfer } from './source.js';
 
 /** A browser opens six connections to a server. The others stay free for browsing. */

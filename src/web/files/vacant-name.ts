@@ -3,7 +3,7 @@ import { useState } from 'preact/hooks';
 import { control } from '../api/client.js';
 import { listTasks } from '../tasks/requests.js';
 import { ONCE, useLoad } from '../ui/load.js';
-import { escapeName, type BrowserPath } from './names.js';
+import { escapeName, type BrowserPath } from '../ui/names.js';
 
 /** After so many names that are taken, the user has to choose one. */
 const TRIES_MAX = 100;

@@ -8,7 +8,7 @@ import { Empty, Loaded } from '../ui/states.js';
 import { Table, type Column } from '../ui/table.js';
 import { toast } from '../ui/toast.js';
 import { undoSentences } from '../ui/undo.js';
-import { shownName } from './names.js';
+import { shownName } from '../ui/names.js';
 import { usePages } from './pages.js';
 import type { ItemProps } from './preview.js';
 import { VERSIONS_PAGE, type Version } from './source.js';

@@ -2,8 +2,8 @@
 import type { ListedLoss } from '../../admin/lost/reports.js';
 import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
 import { control } from '../api/client.js';
-import { Listing } from '../buckets/listing.js';
-import { folderLink, nameOfBytes, shownName } from '../files/names.js';
+import { Listing } from '../ui/listing.js';
+import { folderLink, nameOfBytes, shownName } from '../ui/names.js';
 import { startTask } from '../tasks/requests.js';
 import { Button } from '../ui/button.js';
 import { formatBytes } from '../ui/format.js';

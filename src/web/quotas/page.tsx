@@ -1,7 +1,7 @@
 /** The Quotas page, which lists the quotas of directories, buckets, S3 users, uids and gids, the fullest first. */
 import { useState } from 'preact/hooks';
 import { control } from '../api/client.js';
-import { Listing } from '../buckets/listing.js';
+import { Listing } from '../ui/listing.js';
 import {
   clearQuota,
   KIND_LABELS,

@@ -6,7 +6,7 @@ import { meansAllPartitions } from '../api/client.js';
 import { controlAll, inAllPartitions } from '../api/partitions.js';
 import { listSnapshots } from '../api/snapshots.js';
 import { NameDialog, SNAPSHOT_DIALOG } from '../files/change-dialogs.js';
-import { folderLink } from '../files/names.js';
+import { folderLink } from '../ui/names.js';
 import { RestoreAllDialog } from '../files/restore-dialogs.js';
 import { Button } from '../ui/button.js';
 import { confirm } from '../ui/dialog.js';

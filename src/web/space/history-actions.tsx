@@ -4,7 +4,7 @@ import type { EntrySpaceReport } from '../../admin/snapshots/history.js';
 import type { PurgeOutcome } from '../../admin/snapshots/purge.js';
 import { control, withTaskConnection } from '../api/client.js';
 import { readHistory } from '../api/history.js';
-import { exactPath, shownName, type BrowserPath } from '../files/names.js';
+import { exactPath, shownName, type BrowserPath } from '../ui/names.js';
 import { confirm } from '../ui/dialog.js';
 import { formatBytes, plural } from '../ui/format.js';
 import { Menu } from '../ui/menu.js';

@@ -7,7 +7,7 @@ import { partitionName } from '../../pool/config/partition-name.js';
 import { chosenPartition } from '../api/client.js';
 import { readHistory } from '../api/history.js';
 import { Breadcrumbs } from '../files/folder.js';
-import { escapeName, exactPath, pathOfLink, shownName, type BrowserPath } from '../files/names.js';
+import { escapeName, exactPath, pathOfLink, shownName, type BrowserPath } from '../ui/names.js';
 import { Button } from '../ui/button.js';
 import { formatBytes, plural } from '../ui/format.js';
 import { Badge } from '../ui/indicators.js';

@@ -3,7 +3,7 @@ import { useEffect } from 'preact/hooks';
 import type { UndoReport } from '../../engine/namespace/api/undo-report.js';
 import type { TaskReport } from '../../frontend/console/api/tasks.js';
 import { inPartition } from '../api/client.js';
-import { folderLink, requestPaths, shownName } from '../files/names.js';
+import { folderLink, requestPaths, shownName } from '../ui/names.js';
 import { Button } from '../ui/button.js';
 import { confirm } from '../ui/dialog.js';
 import { Notice, Progress } from '../ui/indicators.js';

@@ -66,7 +66,7 @@ t.test('a shared URL gives its object', async (t) => {
   );
   await t.rejects(link({ endpoint: 'https://other.s3.test' }, { domain: 's3.test' }), /for the bucket "other"/);
   for (const endpoint of ['s3.test', 'ftp://s3.test', 'http://s3.test/path']) {
-    await t.rejects(link({ endpoint }), /--endpoint is not valid/);
+    await t.rejects(link({ endpoint }), /the endpoint is not valid/);
   }
   await t.rejects(link({}, null), /S3 is not enabled/);
   await t.rejects(link({ key: 'missing' }), /no object "missing"/);

@@ -1,10 +1,10 @@
 /** Fetches and shows the lists of buckets and accounts, which may be long. */
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
-import { TextField } from '../ui/field.js';
-import { formatCount } from '../ui/format.js';
-import { Empty } from '../ui/states.js';
-import { Table, type Column } from '../ui/table.js';
+import { TextField } from './field.js';
+import { formatCount } from './format.js';
+import { Empty } from './states.js';
+import { Table, type Column } from './table.js';
 
 /** A shorter list needs no filter. */
 const FILTERED_ROWS_MIN = 12;

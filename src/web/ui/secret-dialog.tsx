@@ -1,9 +1,9 @@
 /** Shows the secret of a new key. It stays only in this dialog. */
 import type { NewKeyReport } from '../../admin/accounts/reports.js';
-import { Button } from '../ui/button.js';
-import { Copyable } from '../ui/copy.js';
-import { Dialog } from '../ui/dialog.js';
-import { Notice } from '../ui/indicators.js';
+import { Button } from './button.js';
+import { Copyable } from './copy.js';
+import { Dialog } from './dialog.js';
+import { Notice } from './indicators.js';
 
 export function SecretDialog({ created, onClose }: { readonly created: NewKeyReport; readonly onClose: () => void }) {
   const done = (

@@ -3,14 +3,14 @@ import { useState } from 'preact/hooks';
 import type { NewKeyReport } from '../../admin/accounts/reports.js';
 import { allPages } from '../../admin/paging.js';
 import { BUILT_IN_POLICIES } from '../../frontend/s3/policy/built-in.js';
+import { fetchAccountNames } from '../api/account-names.js';
 import { control, fieldError } from '../api/client.js';
-import { formatPolicy } from '../buckets/policy.js';
+import { formatPolicy } from './policy.js';
 import { Button } from '../ui/button.js';
 import { FormDialog } from '../ui/dialog.js';
 import { Checkbox, Select, TextField, useForm } from '../ui/field.js';
 import { useLoad } from '../ui/load.js';
-import { fetchAccountNames } from './parts.js';
-import { SecretDialog } from './secret-dialog.js';
+import { SecretDialog } from '../ui/secret-dialog.js';
 
 /** The values are built-in policies. */
 const BUCKET_RIGHTS = [
