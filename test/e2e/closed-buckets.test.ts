@@ -64,9 +64,18 @@ t.test('the operator learns that the permissions of a file refuse a request', as
   await mkdir(pool.at('home'));
   await writeFile(pool.at('home/key'), 'secret', { mode: 0o600 });
   await bucket('create', 'home', '--path', '/home');
-  const test = ['policy', 'test', pool.name, 'GetObject', 'home/key', '--user', 'admin', '--json'];
-  const decide = async (): Promise<unknown> => JSON.parse((await pool.ostraka(test, { mayFail: true })).stdout);
-  t.match(await decide(), { allowed: false, decided_by: 'file permissions' });
+  await writeFile(pool.at('home/notes'), 'readable', { mode: 0o644 });
+  const decide = async (action = 'GetObject', key = 'key'): Promise<unknown> => {
+    const test = ['policy', 'test', pool.name, action, `home/${key}`, '--user', 'admin', '--json'];
+    return JSON.parse((await pool.ostraka(test, { mayFail: true })).stdout);
+  };
+  const refused = { allowed: false, decided_by: 'file permissions' };
+  t.match(await decide(), refused);
+  t.match(await decide('GetObject', 'notes'), { allowed: true });
+  t.match(await decide('PutObject', 'new'), { allowed: true });
+  for (const action of ['PutObject', 'DeleteObject', 'PutObjectTagging']) {
+    t.match(await decide(action, 'notes'), refused, action);
+  }
   await bucket('set', 'home', '--no-file-permissions');
   t.match(await decide(), { allowed: true });
   t.equal(await point('bucket-access'), undefined, 'it was a choice');

@@ -4,9 +4,9 @@ import { DEFAULT_REGION } from '../../pool/config/s3-settings.js';
 import { Authoriser } from '../../frontend/s3/access/authoriser.js';
 import type { Decision, RequestSender, Wanted } from '../../frontend/s3/access/request.js';
 import type { S3Report } from '../monitoring/api/server-report.js';
-import { isFileForbidden, type ObjectStore } from '../../engine/namespace/api/object-store.js';
+import { isFileForbidden, type ObjectChange, type ObjectStore } from '../../engine/namespace/api/object-store.js';
 import { obeysFilePermissions } from '../../engine/namespace/api/access-settings.js';
-import { actionResourceKind } from '../../frontend/s3/policy/actions.js';
+import { actionResourceKind, type PolicyAction } from '../../frontend/s3/policy/actions.js';
 
 /** What an access decision needs of a pool: its object store and the settings of its S3 server. */
 export interface AccessContext {
@@ -29,10 +29,14 @@ export function createAuthoriser({ store, server, clock }: AccessContext): Autho
   });
 }
 
-/**
- * Decides a request that has no headers, and reads the object's tags and ACL if the decision depends on them. The
- * permissions of the object's file count only as far as they forbid reading it.
- */
+/** Returns undefined for an action that leaves the object as it is. */
+function changeOf(action: PolicyAction): ObjectChange | undefined {
+  if (action === 's3:PutObject') return 'put';
+  if (action === 's3:DeleteObject' || action === 's3:DeleteObjectVersion') return 'remove';
+  return /^s3:(Put|Delete)/.test(action) ? 'modify' : undefined;
+}
+
+/** Decides a request that has no headers, and reads the object's tags and ACL if the decision depends on them. */
 export async function decideAccess(
   context: AccessContext,
   sender: Omit<RequestSender, 'headers' | 'query'>,
@@ -53,6 +57,8 @@ export async function decideAccess(
   if (!obeysFilePermissions(bucket, requester)) return decision;
   try {
     await context.store.head({ ...bucket, requester }, key, version);
+    const change = changeOf(action);
+    if (change !== undefined) await context.store.checkChange({ ...bucket, requester }, key, change, version);
     return decision;
   } catch (thrown) {
     if (!isFileForbidden(thrown)) throw thrown;

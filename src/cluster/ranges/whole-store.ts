@@ -202,6 +202,7 @@ export function wholeStore(context: RangeContext): api.ObjectStore {
     checkWritable: () => own.checkWritable(),
     space: () => own.space(),
     isInMirror: (bucket, key) => own.isInMirror(bucket, key),
+    checkChange: (...wanted) => own.checkChange(...wanted),
     head: (bucket, key, version) =>
       router.at(
         bucket,

@@ -193,6 +193,17 @@ export class PoolObjects implements api.ObjectStore {
     );
   }
 
+  async checkChange(given: api.Bucket, text: string, change: api.ObjectChange, version?: api.VersionId): Promise<void> {
+    const { metadataStore } = this.#options;
+    const key = keyBytes(text);
+    await metadataStore.exclusively(async () => {
+      const bucket = this.changes.checkKey(given, key);
+      const access = FileAccess.of(this.#committed, bucket, given.requester);
+      if (change === 'put') return access?.checkPut(key);
+      return access?.check(change, key, await findVersion(metadataStore, metadataStore.index, bucket, key, version));
+    });
+  }
+
   open(bucket: api.Bucket, key: string, version?: api.VersionId): Promise<api.ObjectReader | undefined> {
     const open = (): Promise<api.ObjectReader | undefined> =>
       this.#find(bucket, key, version, (row, info) => new OpenObject(this.#options, row, info));

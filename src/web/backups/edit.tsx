@@ -9,7 +9,7 @@ import { plural, punctuated } from '../ui/format.js';
 import { Notice } from '../ui/indicators.js';
 import { usePoolPath } from '../ui/pool-status.js';
 import { toast } from '../ui/toast.js';
-import { keepCounts, ScheduleFields, toScheduleForm, timeOfDay } from './schedule-fields.js';
+import { hasTimeOfDay, keepCounts, ScheduleFields, toScheduleForm, timeOfDay } from './schedule-fields.js';
 
 export function EditBackupDialog({ backup, onClose }: { readonly backup: BackupReport; readonly onClose: () => void }) {
   const target = backup.cluster_target ?? backup.target;
@@ -22,7 +22,7 @@ export function EditBackupDialog({ backup, onClose }: { readonly backup: BackupR
     verb: 'backup-set',
     name: backup.name,
     ...('every' in changes && { every: Number(form.every) || null }),
-    ...(('at' in changes || 'every' in changes) && { at: timeOfDay(form) ?? null }),
+    ...(('at' in changes || ('every' in changes && !hasTimeOfDay(form))) && { at: timeOfDay(form) ?? null }),
     ...('away' in changes && { away: Number(form.away) || null }),
     ...('keep' in changes && { keep: keepCounts(form) ?? null }),
     ...('path' in changes && { paths: [poolPath(form.path)] }),

@@ -42,7 +42,7 @@ export function toScheduleForm(backup: BackupReport): Schedule {
   };
 }
 
-const hasTimeOfDay = ({ every }: Schedule): boolean => every !== '' && Number(every) % 86_400 === 0;
+export const hasTimeOfDay = ({ every }: Schedule): boolean => every !== '' && Number(every) % 86_400 === 0;
 
 /** @throws ApiError */
 export function timeOfDay(form: Schedule): string | undefined {

@@ -24,9 +24,13 @@ interface Statement {
   readonly Action: string | readonly string[];
 }
 
+const READ_LIFECYCLE = { Sid: 'ReadLifecycle', Effect: 'Allow', Action: 's3:GetLifecycleConfiguration' };
+
 /** Returns a policy that allows in one bucket what a built-in one allows in all. */
 export function policyForBucket(bucket: string, rights: BucketRights): string {
   const { Statement: statements } = JSON.parse(BUILT_IN_POLICIES.get(rights) ?? '') as { Statement: Statement[] };
+  // A backup that uses the key asks whether a lifecycle rule would delete it.
+  if (rights === 'read-write') statements.push(READ_LIFECYCLE);
   const limited = statements.map((statement) => ({
     ...statement,
     Action: [statement.Action].flat().filter((action) => action !== 's3:ListAllMyBuckets'),
@@ -67,6 +71,12 @@ async function createKey(user: string, document: string, reuseName: boolean): Pr
   }
 }
 
+const BOUND_HINT = 'The permissions of its files may allow less. See "File permissions" on the page of the bucket.';
+
+async function obeysFilePermissions(name: string): Promise<boolean> {
+  return (await control({ verb: 'bucket-show', name })).file_permissions?.users === true;
+}
+
 interface KeyForm {
   readonly user: string;
   readonly bucket: string;
@@ -77,6 +87,7 @@ interface KeyForm {
 function BucketKeyDialog({ bucket, onClose }: { readonly bucket: string | undefined; readonly onClose: () => void }) {
   const { form, field } = useForm<KeyForm>({ user: '', bucket: bucket ?? '', rights: 'read-write', reuses: false });
   const [created, setCreated] = useState<NewKeyReport | undefined>(undefined);
+  const isBound = useLoad(async () => form.bucket !== '' && obeysFilePermissions(form.bucket), [form.bucket]);
   if (created !== undefined) return <SecretDialog created={created} onClose={onClose} />;
   const create = async () => {
     setCreated(await createKey(form.user.trim(), policyForBucket(form.bucket, form.rights), form.reuses));
@@ -91,7 +102,12 @@ function BucketKeyDialog({ bucket, onClose }: { readonly bucket: string | undefi
     >
       <TextField label="Who will use it" required hint="A new user and its policy get this name." {...field('user')} />
       {bucket === undefined && <BucketSelect required {...field('bucket')} />}
-      <Select label="It may" options={BUCKET_RIGHTS} {...field('rights')} />
+      <Select
+        label="It may"
+        hint={isBound.data === true ? BOUND_HINT : undefined}
+        options={BUCKET_RIGHTS}
+        {...field('rights')}
+      />
       <Checkbox
         label="Reuse the name of a deleted user"
         option="--reuse-name"

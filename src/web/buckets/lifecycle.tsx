@@ -60,6 +60,7 @@ function RuleDialog({ rule, others, onClose, ...bucket }: RuleDialogProps) {
     return formToRule({ ...ruleToForm(present), ...changes }, present.Status);
   };
   const save = async () => {
+    if (changes.prefix?.startsWith('/') === true) throw fieldError('prefix', 'Leave out the leading slash.');
     await (isNew ? addRule(bucket, wanted) : changeRule(bucket, rule.ID, withChanges));
     toast('The rule is saved.');
   };

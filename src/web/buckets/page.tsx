@@ -15,6 +15,7 @@ import { Empty, Loaded } from '../ui/states.js';
 import type { Column } from '../ui/table.js';
 import './buckets.css';
 import { CreateDialog, DeleteBucketDialog, OpenDialog } from './dialogs.js';
+import { FilePermissions } from './file-permissions.js';
 import { Lifecycle } from './lifecycle.js';
 import { Listing } from '../ui/listing.js';
 import { Migrations } from './migrations.js';
@@ -181,6 +182,7 @@ function BucketDetails({ source, name }: BucketProps) {
             {source.isOperator && <TargetRules bucket={name} />}
             <BucketWebsite source={source} name={name} />
             <BucketPolicy source={source} name={name} />
+            {source.isOperator && <FilePermissions name={name} />}
           </>
         )}
       </Loaded>

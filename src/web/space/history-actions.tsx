@@ -22,11 +22,11 @@ function exclude(path: BrowserPath): void {
   });
 }
 
-function purgeText({ files, freed_bytes: bytes, is_present: isPresent, copies }: PurgeOutcome, snapshots: number) {
+function purgeText({ files, freed_bytes: bytes, is_present: isPresent }: PurgeOutcome, snapshots: number) {
   return [
     `This removes ${plural(files, 'file')} from ${plural(snapshots, 'snapshot')} for good, and frees ${formatBytes(bytes)}.`,
-    ...(isPresent ? ['The present files stay.'] : []),
-    ...(copies.length > 0 ? ['The backups keep their copies.'] : []),
+    ...(isPresent ? ['The present files stay, and so do their older versions in a bucket.'] : []),
+    'The backups keep their copies.',
   ].join(' ');
 }
 

@@ -23,10 +23,10 @@ export function taskProgress(task: TaskReport): { readonly text: string; readonl
   return { text: `It is ${progress ? progressText(progress) : 'starting'}.`, fraction: progress?.fraction ?? null };
 }
 
-function restoreOutcome({ files, versions, failed, skipped = 0 }: RestorePage['state']): string {
+function restoreOutcome({ files, versions, failed, omitted, skipped = 0 }: RestorePage['state']): string {
   if (failed > 0) return `${plural(failed, 'item')} could not be restored.`;
   if (files + versions > 0) return 'It was restored.';
-  return skipped > 0 ? 'Nothing was restored.' : 'It is already as in the snapshot.';
+  return skipped + omitted > 0 ? 'Nothing was restored.' : 'It is already as in the snapshot.';
 }
 
 function snapshotResult({ items, state }: RestorePage): TaskResult {

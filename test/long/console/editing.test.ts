@@ -1,5 +1,5 @@
 /** Edits a backup, a target and the owner of a bucket in Chromium, and makes a key for one bucket. */
-import { writeFile } from 'node:fs/promises';
+import { chown, mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PutObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
@@ -45,6 +45,13 @@ await t.test('things that can be changed', { ...needsChromium, timeout: 600_000 
     await page.getByText('The backup is saved.').waitFor();
     const changed = { every_seconds: 604_800, time_of_day: '03:30', keep: null, limit_bytes_per_second: 50 << 20 };
     t.match(await pool.json(['backup', 'list', pool.name]), { backups: [changed] });
+
+    await choose(page, 'usb', 'Edit');
+    await ostraka('backup', 'set', 'usb', '--at', '02:15');
+    await submit(page, { Runs: 'Every day' }, 'Save');
+    await dialog(page).waitFor({ state: 'detached' });
+    const merged = { every_seconds: 86_400, time_of_day: '02:15' };
+    t.match(await pool.json(['backup', 'list', pool.name]), { backups: [merged] }, 'a change made meanwhile stays');
   });
 
   await t.test('a target gets another address, but not with the old token', async (t) => {
@@ -85,5 +92,23 @@ await t.test('things that can be changed', { ...needsChromium, timeout: 600_000 
     await button(page, 'Attach own-buckets').click();
     await page.getByText('do not let it write to this bucket').waitFor({ state: 'detached' });
     await t.resolves(put('taxes'));
+  });
+
+  await t.test("a key can be allowed to change a local user's files", async (t) => {
+    await mkdir(pool.at('project'));
+    await writeFile(pool.at('project/plan'), 'first');
+    for (const path of ['project', 'project/plan']) await chown(pool.at(path), 1200, 1300);
+    await ostraka('bucket', 'create', 'project', '--path', '/project');
+    const replace = () => s3.client.send(new PutObjectCommand({ Bucket: 'project', Key: 'plan', Body: 'second' }));
+    await t.rejects(replace(), { name: 'AccessDenied' });
+
+    await visit(page, '#/buckets/project');
+    await button(page, 'Key for this bucket').click();
+    await dialog(page).getByText('The permissions of its files may allow less').waitFor();
+    await button(page, 'Cancel').click();
+    await button(page, 'Change the file permissions').click();
+    await submit(page, { uid: '1200', gid: '1300' }, 'Save');
+    await page.getByText('allow that to uid 1200 and gid 1300').waitFor();
+    await t.resolves(replace());
   });
 });

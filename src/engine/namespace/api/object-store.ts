@@ -37,6 +37,9 @@ export interface Bucket extends BucketRow {
  */
 export type VersionId = number;
 
+/** A new content, a change of the metadata or the lock, or a deletion. */
+export type ObjectChange = 'put' | 'modify' | 'remove';
+
 /** The entry of an object's metadata that holds its S3 ACL. No extended attribute that a user can set has this name. */
 export const ACL_ENTRY = '\0acl';
 /** The extended attribute that stores the entry. Only root can see or change it through the mount. */
@@ -551,6 +554,8 @@ export interface ObjectStore extends DraftSizes {
    * `BucketVersions.marker`.
    */
   head(bucket: Bucket, key: string, version?: VersionId): Promise<ObjectInfo | undefined>;
+  /** Fails with FileForbidden if such a change would, as far as this partition's files show. It changes nothing. */
+  checkChange(bucket: Bucket, key: string, change: ObjectChange, version?: VersionId): Promise<void>;
   open(bucket: Bucket, key: string, version?: VersionId): Promise<ObjectReader | undefined>;
   list(bucket: Bucket, options: ObjectListOptions): Promise<ObjectListing>;
   /**
