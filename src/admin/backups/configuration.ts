@@ -39,6 +39,7 @@ async function describeOthers({ pool, folders, name, cluster }: Server): Promise
   const definition = cluster === undefined ? await readDefinition(folders, name) : undefined;
   const others: string[] = [];
   if (definition?.s3 !== undefined) others.push('the address and the settings of the S3 server');
+  if (definition?.website !== undefined) others.push('the address of the websites');
   if (definition?.console !== undefined) others.push('the address and the password of the console');
   const chosen = pool.namespace.snapshots.all().filter(isChosen);
   if (chosen.length > 0) others.push(`the snapshots, such as "${chosen.at(-1)?.name}"`);

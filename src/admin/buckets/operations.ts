@@ -10,7 +10,7 @@ import { userNamed } from '../../engine/objects/accounts/references.js';
 import { ACCESS_SETTINGS } from '../../engine/namespace/api/access-settings.js';
 import { holdTrusting, isAccessHeld } from '../../engine/namespace/api/held-access.js';
 import { checkOwnsDirectory } from '../../engine/objects/bucket-store.js';
-import { ObjectError, type Bucket } from '../../engine/namespace/api/object-store.js';
+import { ObjectError, type Bucket, type ObjectStore } from '../../engine/namespace/api/object-store.js';
 import { DEFAULT_RETENTION_MAX } from '../../engine/namespace/limits.js';
 import { toText } from '../../engine/objects/keys.js';
 import { directoryPaths } from '../../pool/jobs/inode-paths.js';
@@ -160,17 +160,32 @@ async function directoryAt(pool: Pool, path: string): Promise<number> {
   throw new OperatingError('ENOTDIR', `"${posix.basename(path)}" is not a directory`, { path });
 }
 
+/** Advises to delete the objects only if they are what keeps the bucket. */
+async function withRemedy(
+  store: ObjectStore,
+  bucket: Bucket,
+  keepsFiles: boolean,
+  { code, message }: ObjectError,
+): Promise<OperatingError> {
+  const isLocked = bucket.objectLock === true;
+  const { objects } = await store.list(bucket, { prefix: '', delimiter: '', after: '', limit: 1 });
+  if (bucket.versioning !== undefined && (objects.length === 0 || (keepsFiles && !isLocked))) {
+    const hint = 'Delete those first, for example with a lifecycle rule. The present files can stay.';
+    return new OperatingError(code, message, { hint, field: 'versions' });
+  }
+  const otherwise = keepsFiles || isLocked ? '' : ', or keep them as files with --keep-files';
+  return new OperatingError(code, message, { hint: `Delete its objects first${otherwise}.` });
+}
+
 async function deleteBucket(context: OperationContext, name: string, keepFiles: boolean): Promise<BucketReport> {
   const bucket = bucketNamed(context.store, name);
   const report = await bucketReport(context, bucket);
+  const keepsFiles = keepFiles || !bucket.madeDirectory;
   try {
-    await context.store.buckets.delete(bucket, keepFiles || !bucket.madeDirectory);
+    await context.store.buckets.delete(bucket, keepsFiles);
   } catch (error) {
     if (!(error instanceof ObjectError) || error.reason !== 'BucketNotEmpty') throw error;
-    const versions =
-      bucket.versioning === undefined ? '' : ' Old versions and delete markers must be deleted in either case.';
-    const hint = `Delete its objects first, or keep them as files with --keep-files.${versions}`;
-    throw new OperatingError(error.code, error.message, { hint });
+    throw await withRemedy(context.store, bucket, keepsFiles, error);
   }
   return report;
 }

@@ -4,7 +4,7 @@ import type { ControlRequest } from '../../admin/operations.js';
 import type { BackupReport } from '../../copies/backup/common/backup-report.js';
 import { control } from '../api/client.js';
 import { FormDialog } from '../ui/dialog.js';
-import { TextField, useForm } from '../ui/field.js';
+import { Checkbox, TextField, useForm } from '../ui/field.js';
 import { plural, punctuated } from '../ui/format.js';
 import { Notice } from '../ui/indicators.js';
 import { usePoolPath } from '../ui/pool-status.js';
@@ -13,7 +13,13 @@ import { hasTimeOfDay, keepCounts, ScheduleFields, toScheduleForm, timeOfDay } f
 
 export function EditBackupDialog({ backup, onClose }: { readonly backup: BackupReport; readonly onClose: () => void }) {
   const target = backup.cluster_target ?? backup.target;
-  const { form, field, changes } = useForm({ ...toScheduleForm(backup), address: target, id: '', secret: '' });
+  const { form, field, changes } = useForm({
+    ...toScheduleForm(backup),
+    address: target,
+    id: '',
+    secret: '',
+    expireOthers: backup.expire_others === true,
+  });
   const poolPath = usePoolPath();
   /** The form that would let points expire, and their number if the destination has told it. */
   const [expiry, setExpiry] = useState<{ readonly form: typeof form; readonly points: number | null }>();
@@ -25,6 +31,7 @@ export function EditBackupDialog({ backup, onClose }: { readonly backup: BackupR
     ...(('at' in changes || ('every' in changes && !hasTimeOfDay(form))) && { at: timeOfDay(form) ?? null }),
     ...('away' in changes && { away: Number(form.away) || null }),
     ...('keep' in changes && { keep: keepCounts(form) ?? null }),
+    expireOthers: changes.expireOthers,
     ...('path' in changes && { paths: [poolPath(form.path)] }),
     ...('address' in changes && { address: form.address.trim() }),
     ...(form.id !== '' && { credentials: { accessKeyId: form.id.trim(), secretAccessKey: form.secret } }),
@@ -33,7 +40,7 @@ export function EditBackupDialog({ backup, onClose }: { readonly backup: BackupR
   });
   const save = async () => {
     const request = changedRequest();
-    if (!isWarned && ('keep' in changes || 'path' in changes)) {
+    if (!isWarned && ('keep' in changes || 'path' in changes || 'expireOthers' in changes)) {
       const { expiring_points: points = 0 } = await control({ ...request, dryRun: true });
       setExpiry(points === 0 ? undefined : { form, points });
       if (points !== 0) return false;
@@ -53,6 +60,14 @@ export function EditBackupDialog({ backup, onClose }: { readonly backup: BackupR
       onClose={onClose}
     >
       <ScheduleFields form={form} field={field} isDirectory={target.startsWith('/')} backup={backup} />
+      {backup.expire_others !== undefined && (
+        <Checkbox
+          label="Also expire the points of other pools"
+          option="--expire-others"
+          hint="Choose this once a pool that this one has replaced is no longer needed."
+          {...field('expireOthers')}
+        />
+      )}
       <TextField label="Address" required mono hint="Change it if the backup has moved." {...field('address')} />
       {target.startsWith('s3://') && (
         <div class="field-grid">

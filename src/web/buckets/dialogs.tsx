@@ -1,4 +1,4 @@
-/** The dialogs that create, open and delete a bucket. */
+/** The dialogs that create and open a bucket. */
 import { useState } from 'preact/hooks';
 import { FormDialog } from '../ui/dialog.js';
 import { Checkbox, TextField } from '../ui/field.js';
@@ -6,7 +6,7 @@ import { usePoolPath } from '../ui/pool-status.js';
 import { href, navigate } from '../ui/router.js';
 import { toast } from '../ui/toast.js';
 import { OwnerSelect } from './owner.js';
-import type { BucketProps, BucketSource } from './source.js';
+import type { BucketSource } from './source.js';
 
 interface Closable {
   readonly onClose: () => void;
@@ -92,41 +92,6 @@ export function OpenDialog({ onClose }: Closable) {
         value={name}
         onChange={setName}
       />
-    </FormDialog>
-  );
-}
-
-/** Deletes a bucket once the user has typed its name. The files of a `published` directory always stay. */
-export function DeleteBucketDialog({
-  source,
-  name,
-  published,
-  onClose,
-}: BucketProps & Closable & { readonly published: boolean }) {
-  const [keepFiles, setKeepFiles] = useState(false);
-  const [typed, setTyped] = useState('');
-  const remove = async () => {
-    await source.remove(name, keepFiles);
-    toast(`The bucket ${name} is deleted.`);
-    navigate(href(['buckets']), { replace: true });
-  };
-  return (
-    <FormDialog
-      title={`Delete ${name}?`}
-      submitLabel="Delete"
-      danger
-      disabled={typed !== name}
-      onSubmit={remove}
-      onClose={onClose}
-    >
-      <p>
-        The bucket and its settings are deleted, which cannot be undone.{' '}
-        {published || keepFiles ? 'Its directory and files stay in the pool.' : 'It must be empty.'}
-      </p>
-      {source.isOperator && !published && (
-        <Checkbox label="Keep the objects as files" option="--keep-files" value={keepFiles} onChange={setKeepFiles} />
-      )}
-      <TextField label={`Type ${name} to confirm`} value={typed} onChange={setTyped} />
     </FormDialog>
   );
 }

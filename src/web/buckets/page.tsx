@@ -14,7 +14,8 @@ import { href } from '../ui/router.js';
 import { Empty, Loaded } from '../ui/states.js';
 import type { Column } from '../ui/table.js';
 import './buckets.css';
-import { CreateDialog, DeleteBucketDialog, OpenDialog } from './dialogs.js';
+import { CreateDialog, OpenDialog } from './dialogs.js';
+import { DeleteBucketDialog } from './deletion.js';
 import { FilePermissions } from './file-permissions.js';
 import { Lifecycle } from './lifecycle.js';
 import { Listing } from '../ui/listing.js';
@@ -191,6 +192,7 @@ function BucketDetails({ source, name }: BucketProps) {
           source={source}
           name={name}
           published={bucket.data?.published === true}
+          isVersioned={Boolean(bucket.data?.versioning)}
           onClose={() => setDeleting(false)}
         />
       )}

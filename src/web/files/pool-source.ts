@@ -1,7 +1,7 @@
 /** The operator's files: the whole tree, through the routes below /api/files and the control requests. */
 import type { RemovalReport, TagsReport, StartedUploadReport } from '../../frontend/console/files/messages.js';
 import { api, ApiError, contentUrl, control, type Query, type RequestOptions } from '../api/client.js';
-import { escapeName, escapePath } from '../ui/names.js';
+import { base64, escapeName, escapePath } from '../ui/names.js';
 import { itemObjectAddress, itemPath, type FileSource, type Item, type FolderListing } from './source.js';
 
 /** The progress bar moves once for each part. */
@@ -13,7 +13,6 @@ async function call<Answer>(method: string, route: string, query: Query, options
 }
 
 const fileQuery = (item: Item): Query => ({ path: escapePath(itemPath(item)), snapshot: item.view.snapshot });
-const base64 = (text: string): string => btoa(String.fromCharCode(...new TextEncoder().encode(text)));
 
 /**
  * Returns the inode numbers of an entry and its folder. A listing with deleted files has none, so they are looked up.
@@ -74,6 +73,9 @@ export const poolSource: FileSource = {
     const { undo = [] } = await control({ verb: 'version-restore', ...itemObjectAddress(item), id });
     return { replaced: undo.length, undo };
   },
+
+  deleteVersion: (item, id) =>
+    control({ verb: 'version-delete', ...itemObjectAddress(item), id, bypassGovernance: false }),
 
   async share(item, seconds, options) {
     const { folder, file } = await fetchItemInodes(item);

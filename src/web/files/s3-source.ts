@@ -196,6 +196,11 @@ export const s3Source: FileSource = {
     return {};
   },
 
+  deleteVersion(item, versionId) {
+    const { bucket, key } = itemObjectAddress(item);
+    return s3('DELETE', bucket, key, { query: { versionId } });
+  },
+
   share(item, seconds) {
     const { bucket, key } = itemObjectAddress(item);
     return shareAsUser(bucket, key, seconds);

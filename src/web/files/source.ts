@@ -50,6 +50,7 @@ export interface FileSource {
   versions(item: Item, after?: string): Promise<readonly Version[]>;
   /** Resolves with what it has replaced, unless an older version keeps that. */
   restoreVersion(item: Item, id: string): Promise<ReplacedFiles>;
+  deleteVersion(item: Item, id: string): Promise<unknown>;
   /** Only the operator can choose the signer and the address. */
   share(
     item: Item,

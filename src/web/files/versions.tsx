@@ -1,4 +1,4 @@
-/** Lists the versions of a file, and restores one. */
+/** Lists the versions of a file, and restores or deletes one. */
 import { Button } from '../ui/button.js';
 import { confirm } from '../ui/dialog.js';
 import { formatBytes, formatLocalTime } from '../ui/format.js';
@@ -49,6 +49,14 @@ export function Versions({ source, item, onRestored }: ItemProps & { readonly on
         onRestored();
       },
     });
+  const remove = ({ id, modified_at: modified }: Version) =>
+    confirm({
+      title: 'Delete this version?',
+      message: `The version of ${formatLocalTime(modified)} of "${name}" is deleted for good.`,
+      confirmLabel: 'Delete',
+      run: () => source.deleteVersion(item, id),
+      done: 'The version is deleted.',
+    });
   const actions = (version: Version) =>
     !version.delete_marker && (
       <>
@@ -65,6 +73,9 @@ export function Versions({ source, item, onRestored }: ItemProps & { readonly on
           href={source.url(item, { version: version.id })}
           download=""
         />
+        {!version.latest && (
+          <Button small variant="ghost" icon="trash" label="Delete this version" onClick={() => remove(version)} />
+        )}
       </>
     );
   const empty = <Empty icon="history" title="This file has no versions" />;

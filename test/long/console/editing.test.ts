@@ -1,7 +1,7 @@
 /** Edits a backup, a target and the owner of a bucket in Chromium, and makes a key for one bucket. */
-import { chown, mkdir, writeFile } from 'node:fs/promises';
+import { chown, mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { PutObjectCommand } from '@aws-sdk/client-s3';
+import { DeleteObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
 import { button, choose, dialog, entry, row, submit } from '../../e2e/console/files-page.js';
 import { checkAccessibility, ConsoleRig, needsChromium, screenshots, visit } from '../../e2e/console/rig.js';
@@ -110,5 +110,38 @@ await t.test('things that can be changed', { ...needsChromium, timeout: 600_000 
     await submit(page, { uid: '1200', gid: '1300' }, 'Save');
     await page.getByText('allow that to uid 1200 and gid 1300').waitFor();
     await t.resolves(replace());
+  });
+
+  await t.test('a bucket goes with its versions and its keys, and leaves its files', async (t) => {
+    await ostraka('bucket', 'set', 'project', '--versioning', 'enabled');
+    const put = (Key: string, Body: string) => s3.client.send(new PutObjectCommand({ Bucket: 'project', Key, Body }));
+    for (const body of ['third', 'fourth']) await put('plan', body);
+    // More versions than a page has.
+    for (let count = 0; count < 110; count++) await put('draft', 'text');
+    await s3.client.send(new DeleteObjectCommand({ Bucket: 'project', Key: 'draft' }));
+
+    await visit(page, '#/files/project');
+    await choose(page, 'plan', 'Versions');
+    await button(page, 'Delete this version').first().click();
+    await button(page, 'Delete').click();
+    await page.getByText('The version is deleted.').waitFor();
+    await page.waitForFunction('document.querySelectorAll(\'[aria-label="Delete this version"]\').length === 1');
+
+    await visit(page, '#/buckets/project');
+    await button(page, 'Key for this bucket').click();
+    await submit(page, { 'Who will use it': 'contractor' }, 'Create');
+    await button(page, 'I have saved the secret').click();
+    await button(page, 'Delete the bucket').click();
+    await submit(page, { 'Type project to confirm': 'project' }, 'Delete');
+    t.match(await dialog(page).getByRole('alert').innerText(), 'The present files can stay.');
+    await dialog(page).getByLabel('Delete the older versions for good').check();
+    await submit(page, {}, 'Delete');
+    await page.getByText('The bucket project is deleted.').waitFor();
+    t.same(await readdir(pool.at('project')), ['plan']);
+    t.equal(await readFile(pool.at('project/plan'), 'utf8'), 'fourth');
+    const policiesOf = async (user: string) =>
+      ((await pool.json(['user', 'show', pool.name, user])) as { policies: string[] }).policies;
+    t.same(await policiesOf('contractor'), []);
+    t.same(await policiesOf('camera'), ['camera', 'own-buckets'], "another bucket's key stays");
   });
 });

@@ -203,7 +203,7 @@ t.test('an S3 user is charged for what the user writes, whoever shares the uid',
   await checkRows(pool.index);
   await download.close();
   await pool.namespace.setQuota(bucket.directory, { bytesMax: 1 });
-  await t.rejects(store.draft(bucket, 'h', 2), /quota of bucket "photos" allows 1 byte/);
+  await t.rejects(store.draft(bucket, 'h', 2), /quota of bucket "photos" allows 1 B/);
 });
 
 t.test("a new quota charges its user for the objects without a writer in the user's buckets", async (t) => {

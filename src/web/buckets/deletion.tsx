@@ -1,0 +1,116 @@
+/** Deletes a bucket. For the operator, its older versions and the policies that concern only it can go with it. */
+import { useState } from 'preact/hooks';
+import type { PolicyDetails } from '../../admin/accounts/reports.js';
+import { allPages } from '../../admin/paging.js';
+import type { VersionReport } from '../../admin/versions/operations.js';
+import { ApiError, control } from '../api/client.js';
+import { FormDialog } from '../ui/dialog.js';
+import { Checkbox, TextField, useForm } from '../ui/field.js';
+import { base64 } from '../ui/names.js';
+import { ONCE, useLoad } from '../ui/load.js';
+import { href, navigate } from '../ui/router.js';
+import { toast } from '../ui/toast.js';
+import type { BucketProps } from './source.js';
+
+interface Statement {
+  readonly Effect: string;
+  readonly Resource?: string | readonly string[];
+}
+
+function allowsOnly(bucket: string, { document }: PolicyDetails): boolean {
+  const { Statement: statements } = JSON.parse(document) as { Statement: Statement | Statement[] };
+  const isOwn = (arn: string): boolean => `${arn}/`.startsWith(`arn:aws:s3:::${bucket}/`);
+  return [statements]
+    .flat()
+    .every(({ Effect, Resource = '*' }) => Effect === 'Allow' && [Resource].flat().every(isOwn));
+}
+
+/** A policy names a bucket by its name, so these would open the next bucket that has it. */
+async function fetchOwnPolicies(bucket: string): Promise<PolicyDetails[]> {
+  const own: PolicyDetails[] = [];
+  for (const { policy, built_in: isBuiltIn } of await allPages({ request: control }, 'policy-list')) {
+    if (isBuiltIn) continue;
+    const details = await control({ verb: 'policy-show', name: policy });
+    if (allowsOnly(bucket, details)) own.push(details);
+  }
+  return own;
+}
+
+async function deletePolicy({ policy, users, groups, roles, attachment_count: count }: PolicyDetails): Promise<void> {
+  if (count > 0) await control({ verb: 'policy-detach', policies: [policy], users, groups, roles });
+  await control({ verb: 'policy-delete', name: policy });
+}
+
+async function deleteVersions(bucket: string, isWanted: (version: VersionReport) => boolean): Promise<void> {
+  let after: { key: string; id: string } | undefined;
+  for (;;) {
+    const { items } = await control({ verb: 'version-list', bucket, key: '', below: true, after });
+    const last = items.at(-1);
+    if (last === undefined) return;
+    for (const { key, id } of items.filter(isWanted))
+      await control({ verb: 'version-delete', bucket, key, id, bypassGovernance: false });
+    after = { key: base64(last.key), id: last.id };
+  }
+}
+
+/** The markers go last, because an older version would become current without its marker. */
+async function deleteHistory(bucket: string): Promise<void> {
+  await deleteVersions(bucket, ({ latest }) => !latest);
+  await deleteVersions(bucket, (version) => version.delete_marker);
+}
+
+const isAboutVersions = (error: unknown): boolean => error instanceof ApiError && error.field === 'versions';
+
+interface DeletionProps extends BucketProps {
+  /** The files of a published directory always stay. */
+  readonly published: boolean;
+  readonly isVersioned: boolean;
+  readonly onClose: () => void;
+}
+
+export function DeleteBucketDialog({ source, name, published, isVersioned, onClose }: DeletionProps) {
+  const { form, field } = useForm({ keepFiles: false, versions: false, policies: true });
+  const [typed, setTyped] = useState('');
+  const own = useLoad(async () => (source.isOperator ? fetchOwnPolicies(name) : []), [name], ONCE);
+  const policies = own.data ?? [];
+  const remove = async () => {
+    // The versions are deleted only once nothing else keeps the bucket.
+    await source.remove(name, form.keepFiles).catch(async (error: unknown) => {
+      if (!form.versions || !isAboutVersions(error)) throw error;
+      await deleteHistory(name);
+      await source.remove(name, form.keepFiles);
+    });
+    if (form.policies) for (const policy of policies) await deletePolicy(policy);
+    toast(`The bucket ${name} is deleted.`);
+    navigate(href(['buckets']), { replace: true });
+  };
+  return (
+    <FormDialog
+      title={`Delete ${name}?`}
+      submitLabel="Delete"
+      danger
+      disabled={typed !== name || (own.data === undefined && own.error === undefined)}
+      onSubmit={remove}
+      onClose={onClose}
+    >
+      <p>
+        The bucket and its settings are deleted, which cannot be undone.{' '}
+        {published || form.keepFiles ? 'Its directory and files stay in the pool.' : 'It must be empty.'}
+      </p>
+      {source.isOperator && !published && (
+        <Checkbox label="Keep the objects as files" option="--keep-files" {...field('keepFiles')} />
+      )}
+      {source.isOperator && isVersioned && (
+        <Checkbox label="Delete the older versions for good" {...field('versions')} />
+      )}
+      {policies.length > 0 && (
+        <Checkbox
+          label="Delete the policies that concern only this bucket"
+          hint={`Otherwise these would open the next bucket of this name: ${policies.map(({ policy }) => policy).join(', ')}.`}
+          {...field('policies')}
+        />
+      )}
+      <TextField label={`Type ${name} to confirm`} value={typed} onChange={setTyped} />
+    </FormDialog>
+  );
+}
