@@ -62,7 +62,8 @@ t.test('overwritten data is history, then reclaimable, then free', async (t) => 
     /Compact freed [\d.]+ MiB and copied 24(\.0)? MiB/,
   );
   t.same(await useOf(pool), [32, 0, 0]);
-  t.ok((await statusOf(pool)).space.free_bytes > before.space.free_bytes + 4 * MiB, 'the disks have the space');
+  const hasGained = async () => (await statusOf(pool)).space.free_bytes > before.space.free_bytes + 4 * MiB;
+  await t.resolves(until('the disks report the space', hasGained));
   t.match((await pool.ostraka(['compact', pool.name, '--watch'])).stdout, /Compact freed no space/);
   await pool.unmount();
   await pool.ostraka(['check', pool.name]);
