@@ -111,6 +111,7 @@ export function RestoreBackupDialog({
         hint="A new folder of the pool, or a slash if the pool is empty. A file can also go into a folder that exists."
         required
         mono
+        disabled={typed === undefined && proposed.data === undefined && proposed.error === undefined}
         value={into}
         onChange={setTyped}
       />

@@ -29,7 +29,11 @@ export async function findVacantName(folder: BrowserPath, nameWith: (suffix: str
 
 /** Returns the properties of a field that has the result of `findVacantName` until the user types another name. */
 export function useVacantName(folder: BrowserPath, nameWith: (suffix: string) => string) {
-  const { data: proposed } = useLoad(() => findVacantName(folder, nameWith), [], ONCE);
+  const { data: proposed, error } = useLoad(() => findVacantName(folder, nameWith), [], ONCE);
   const [typed, setTyped] = useState<string | undefined>(undefined);
-  return { value: typed ?? proposed ?? nameWith(''), onChange: setTyped };
+  return {
+    value: typed ?? proposed ?? nameWith(''),
+    onChange: setTyped,
+    disabled: proposed === undefined && error === undefined,
+  };
 }

@@ -113,7 +113,7 @@ await t.test('things that can be changed', { ...needsChromium, timeout: 600_000 
   });
 
   await t.test('a bucket goes with its versions and its keys, and leaves its files', async (t) => {
-    await ostraka('bucket', 'set', 'project', '--versioning', 'enabled');
+    await ostraka('bucket', 'set', 'project', '--versioning');
     const put = (Key: string, Body: string) => s3.client.send(new PutObjectCommand({ Bucket: 'project', Key, Body }));
     for (const body of ['third', 'fourth']) await put('plan', body);
     // More versions than a page has.

@@ -37,6 +37,8 @@ const NO_SETTINGS = {
   target: [
     'used_by',
     'backlog',
+    'is_reached',
+    'test_failure',
     'lag_seconds',
     'delivered',
     'dropped',
