@@ -125,7 +125,7 @@ await t.test('things that can be changed', { ...needsChromium, timeout: 600_000 
     await button(page, 'Delete this version').first().click();
     await button(page, 'Delete').click();
     await page.getByText('The version is deleted.').waitFor();
-    await page.waitForFunction('document.querySelectorAll(\'[aria-label="Delete this version"]\').length === 1');
+    await button(page, 'Delete this version').nth(1).waitFor({ state: 'detached' });
 
     await visit(page, '#/buckets/project');
     await button(page, 'Key for this bucket').click();
