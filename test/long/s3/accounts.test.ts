@@ -129,7 +129,7 @@ await t.test('export, import and recover keep the accounts', async (t) => {
   const exported = join(pool.root, 'index.export');
   const before = await everything();
   await pool.ostraka(['index', 'export', pool.name, exported]);
-  await text('role delete ci');
+  await text('role create later --policy read-only --trust-group staff');
   await pool.unmount();
   await pool.ostraka(['index', 'import', pool.name, exported, '--yes']);
   await s3.start();
