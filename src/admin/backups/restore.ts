@@ -142,8 +142,9 @@ export const restoreOperations = [
           });
         // The schedule has only waited for this restore, and tries again by itself.
         const hasWaited = backup?.lastGood === undefined && backup?.lastFailure?.code === 'EEXIST';
-        if (hasWaited && request.dryRun !== true)
+        if (hasWaited && request.dryRun !== true) {
           await backups.definitions.update(backup.name, { lastFailure: undefined });
+        }
         return { received };
       });
     },

@@ -47,8 +47,9 @@ async function deleteVersions(bucket: string, isWanted: (version: VersionReport)
     const { items } = await control({ verb: 'version-list', bucket, key: '', below: true, after });
     const last = items.at(-1);
     if (last === undefined) return;
-    for (const { key, id } of items.filter(isWanted))
+    for (const { key, id } of items.filter(isWanted)) {
       await control({ verb: 'version-delete', bucket, key, id, bypassGovernance: false });
+    }
     after = { key: base64(last.key), id: last.id };
   }
 }

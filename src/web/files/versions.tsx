@@ -54,7 +54,7 @@ export function Versions({ source, item, onRestored }: ItemProps & { readonly on
       title: 'Delete this version?',
       message: `The version of ${formatLocalTime(modified)} of "${name}" is deleted for good.`,
       confirmLabel: 'Delete',
-      run: () => source.deleteVersion(item, id),
+      run: () => source.deleteVersion(item, id).then(load.reload),
       done: 'The version is deleted.',
     });
   const actions = (version: Version) =>

@@ -127,9 +127,10 @@ await t.test('revocations survive kill -9 with two disks missing', async (t) => 
 
 await t.test('export, import and recover keep the accounts', async (t) => {
   const exported = join(pool.root, 'index.export');
-  const before = await everything();
   await pool.ostraka(['index', 'export', pool.name, exported]);
-  await text('role create later --policy read-only --trust-group staff');
+  // An import keeps the present accounts, so that what was revoked stays so.
+  await text('role delete ci');
+  const before = await everything();
   await pool.unmount();
   await pool.ostraka(['index', 'import', pool.name, exported, '--yes']);
   await s3.start();
