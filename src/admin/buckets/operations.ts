@@ -173,8 +173,10 @@ async function withRemedy(
     const hint = 'Delete those first, for example with a lifecycle rule. The present files can stay.';
     return new OperatingError(code, message, { hint, field: 'versions' });
   }
-  const otherwise = keepsFiles || isLocked ? '' : ', or keep them as files with --keep-files';
-  return new OperatingError(code, message, { hint: `Delete its objects first${otherwise}.` });
+  const hint = isLocked
+    ? 'A bucket with Object Lock cannot leave files behind. Copy what you need elsewhere, and delete its objects.'
+    : 'Delete its objects first, or keep them as files with --keep-files.';
+  return new OperatingError(code, message, { hint });
 }
 
 async function deleteBucket(context: OperationContext, name: string, keepFiles: boolean): Promise<BucketReport> {

@@ -7,6 +7,7 @@ import { ApiError, control } from '../api/client.js';
 import { FormDialog } from '../ui/dialog.js';
 import { Checkbox, TextField, useForm } from '../ui/field.js';
 import { base64 } from '../ui/names.js';
+import { formatLocalTime } from '../ui/format.js';
 import { ONCE, useLoad } from '../ui/load.js';
 import { href, navigate } from '../ui/router.js';
 import { toast } from '../ui/toast.js';
@@ -41,23 +42,36 @@ async function deletePolicy({ policy, users, groups, roles, attachment_count: co
   await control({ verb: 'policy-delete', name: policy });
 }
 
-async function deleteVersions(bucket: string, isWanted: (version: VersionReport) => boolean): Promise<void> {
+async function* allVersions(bucket: string): AsyncGenerator<VersionReport> {
   let after: { key: string; id: string } | undefined;
   for (;;) {
     const { items } = await control({ verb: 'version-list', bucket, key: '', below: true, after });
     const last = items.at(-1);
     if (last === undefined) return;
-    for (const { key, id } of items.filter(isWanted)) {
-      await control({ verb: 'version-delete', bucket, key, id, bypassGovernance: false });
-    }
+    yield* items;
     after = { key: base64(last.key), id: last.id };
+  }
+}
+
+async function refuseLocked(bucket: string): Promise<void> {
+  for await (const { key, retention, legal_hold: isHeld } of allVersions(bucket)) {
+    if (isHeld) throw new Error(`The bucket stays, because "${key}" is under a legal hold.`);
+    if (retention !== null && retention.until * 1000 > Date.now()) {
+      throw new Error(`The bucket stays, because "${key}" is locked until ${formatLocalTime(retention.until)}.`);
+    }
   }
 }
 
 /** The markers go last, because an older version would become current without its marker. */
 async function deleteHistory(bucket: string): Promise<void> {
-  await deleteVersions(bucket, ({ latest }) => !latest);
-  await deleteVersions(bucket, (version) => version.delete_marker);
+  const remove = ({ key, id }: VersionReport) =>
+    control({ verb: 'version-delete', bucket, key, id, bypassGovernance: false });
+  for await (const version of allVersions(bucket)) {
+    if (!version.latest) await remove(version);
+  }
+  for await (const version of allVersions(bucket)) {
+    if (version.delete_marker) await remove(version);
+  }
 }
 
 const isAboutVersions = (error: unknown): boolean => error instanceof ApiError && error.field === 'versions';
@@ -66,22 +80,29 @@ interface DeletionProps extends BucketProps {
   /** The files of a published directory always stay. */
   readonly published: boolean;
   readonly isVersioned: boolean;
+  /** Such a bucket must be empty, also if it is a published directory. */
+  readonly hasObjectLock: boolean;
   readonly onClose: () => void;
 }
 
-export function DeleteBucketDialog({ source, name, published, isVersioned, onClose }: DeletionProps) {
+export function DeleteBucketDialog({ source, name, published, isVersioned, hasObjectLock, onClose }: DeletionProps) {
   const { form, field } = useForm({ keepFiles: false, versions: false, policies: true });
   const [typed, setTyped] = useState('');
   const own = useLoad(async () => (source.isOperator ? fetchOwnPolicies(name) : []), [name], ONCE);
   const policies = own.data ?? [];
+  const keepsFiles = !hasObjectLock && (published || form.keepFiles);
   const remove = async () => {
+    if (hasObjectLock) await refuseLocked(name);
     // The versions are deleted only once nothing else keeps the bucket.
     await source.remove(name, form.keepFiles).catch(async (error: unknown) => {
       if (!form.versions || !isAboutVersions(error)) throw error;
       await deleteHistory(name);
       await source.remove(name, form.keepFiles);
     });
-    if (form.policies) for (const policy of policies) await deletePolicy(policy);
+    // A policy may have been changed since the dialog named it.
+    for (const present of form.policies && policies.length > 0 ? await fetchOwnPolicies(name) : []) {
+      if (policies.some(({ policy }) => policy === present.policy)) await deletePolicy(present);
+    }
     toast(`The bucket ${name} is deleted.`);
     navigate(href(['buckets']), { replace: true });
   };
@@ -96,9 +117,9 @@ export function DeleteBucketDialog({ source, name, published, isVersioned, onClo
     >
       <p>
         The bucket and its settings are deleted, which cannot be undone.{' '}
-        {published || form.keepFiles ? 'Its directory and files stay in the pool.' : 'It must be empty.'}
+        {keepsFiles ? 'Its directory and files stay in the pool.' : 'It must be empty.'}
       </p>
-      {source.isOperator && !published && (
+      {source.isOperator && !published && !hasObjectLock && (
         <Checkbox label="Keep the objects as files" option="--keep-files" {...field('keepFiles')} />
       )}
       {source.isOperator && isVersioned && (

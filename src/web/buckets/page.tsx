@@ -192,6 +192,7 @@ function BucketDetails({ source, name }: BucketProps) {
           source={source}
           name={name}
           published={bucket.data?.published === true}
+          hasObjectLock={Boolean(bucket.data?.object_lock)}
           isVersioned={Boolean(bucket.data?.versioning)}
           onClose={() => setDeleting(false)}
         />

@@ -8,7 +8,8 @@ import type { VersionReport } from '../../admin/versions/operations.js';
 
 export type ListedEntry = EntryReport;
 export type FolderListing = ListingReport;
-export type Version = Pick<VersionReport, 'id' | 'latest' | 'delete_marker' | 'modified_at' | 'size'>;
+export type Version = Pick<VersionReport, 'id' | 'latest' | 'delete_marker' | 'modified_at' | 'size'> &
+  Partial<Pick<VersionReport, 'retention' | 'legal_hold'>>;
 
 /** A folder, and how it is shown. */
 export interface View {

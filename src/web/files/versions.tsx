@@ -16,10 +16,12 @@ import { VERSIONS_PAGE, type Version } from './source.js';
 const COLUMNS: readonly Column<Version>[] = [
   {
     header: 'Modified',
-    cell: ({ modified_at: modified, latest, delete_marker: isMarker }) => (
+    cell: ({ modified_at: modified, latest, delete_marker: isMarker, retention, legal_hold: isHeld }) => (
       <>
         {formatLocalTime(modified)}{' '}
-        {isMarker ? <Badge tone="warning">Deleted</Badge> : latest && <Badge tone="good">Current</Badge>}
+        {isMarker ? <Badge tone="warning">Deleted</Badge> : latest && <Badge tone="good">Current</Badge>}{' '}
+        {isHeld && <Badge tone="info">Legal hold</Badge>}{' '}
+        {retention && <Badge tone="info">Locked until {formatLocalTime(retention.until)}</Badge>}
       </>
     ),
   },

@@ -56,24 +56,25 @@ function useField<Value>(props: FieldProps<Value>) {
     'aria-invalid': error !== undefined,
     'aria-describedby': note === undefined ? undefined : `${id}-note`,
   };
+  const noteElement = note !== undefined && (
+    <p
+      id={`${id}-note`}
+      class={error === undefined ? 'hint' : 'field-error'}
+      role={error === undefined ? undefined : 'alert'}
+    >
+      {note}
+    </p>
+  );
   const wrap = (control: ComponentChildren) => (
     <div class="field">
       <label for={id} class={hideLabel ? 'visually-hidden' : undefined}>
         {label}
       </label>
       {control}
-      {note !== undefined && (
-        <p
-          id={`${id}-note`}
-          class={error === undefined ? 'hint' : 'field-error'}
-          role={error === undefined ? undefined : 'alert'}
-        >
-          {note}
-        </p>
-      )}
+      {noteElement}
     </div>
   );
-  return { attributes, wrap };
+  return { attributes, wrap, noteElement };
 }
 
 interface TextFieldProps extends TextProps {
@@ -148,7 +149,7 @@ export function Select<Value extends string>(
 }
 
 export function Checkbox(props: FieldProps<boolean>) {
-  const { attributes } = useField(props);
+  const { attributes, noteElement } = useField(props);
   return (
     <div class="checkbox">
       <input
@@ -162,11 +163,7 @@ export function Checkbox(props: FieldProps<boolean>) {
       <label for={attributes.id} class={props.hideLabel === true ? 'visually-hidden' : undefined}>
         {props.label}
       </label>
-      {props.hint !== undefined && (
-        <p id={attributes['aria-describedby']} class="hint">
-          {props.hint}
-        </p>
-      )}
+      {noteElement}
     </div>
   );
 }

@@ -1,7 +1,7 @@
 /** Edits a backup, a target and the owner of a bucket in Chromium, and makes a key for one bucket. */
 import { chown, mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { DeleteObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
+import { DeleteObjectCommand, ListObjectVersionsCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
 import { button, choose, dialog, entry, row, submit } from '../../e2e/console/files-page.js';
 import { checkAccessibility, ConsoleRig, needsChromium, screenshots, visit } from '../../e2e/console/rig.js';
@@ -143,5 +143,19 @@ await t.test('things that can be changed', { ...needsChromium, timeout: 600_000 
       ((await pool.json(['user', 'show', pool.name, user])) as { policies: string[] }).policies;
     t.same(await policiesOf('contractor'), []);
     t.same(await policiesOf('camera'), ['camera', 'own-buckets'], "another bucket's key stays");
+  });
+
+  await t.test('a lock keeps the bucket before any version is deleted', async (t) => {
+    const Bucket = 'minutes';
+    await ostraka('bucket', 'create', Bucket, '--object-lock');
+    await s3.client.send(new PutObjectCommand({ Bucket, Key: 'free', Body: 'text' }));
+    await s3.client.send(new PutObjectCommand({ Bucket, Key: 'held', Body: 'text', ObjectLockLegalHoldStatus: 'ON' }));
+    for (const Key of ['free', 'held']) await s3.client.send(new DeleteObjectCommand({ Bucket, Key }));
+    await visit(page, '#/buckets/minutes');
+    await button(page, 'Delete the bucket').click();
+    await dialog(page).getByLabel('Delete the older versions for good').check();
+    await submit(page, { 'Type minutes to confirm': Bucket }, 'Delete');
+    t.match(await dialog(page).getByRole('alert').innerText(), '"held" is under a legal hold');
+    t.equal((await s3.client.send(new ListObjectVersionsCommand({ Bucket }))).Versions?.length, 2);
   });
 });
