@@ -4,6 +4,7 @@ import type { PolicyDetails } from '../../admin/accounts/reports.js';
 import { allPages } from '../../admin/paging.js';
 import type { VersionReport } from '../../admin/versions/operations.js';
 import { ApiError, control } from '../api/client.js';
+import { browserNowMs } from '../ui/clock.js';
 import { FormDialog } from '../ui/dialog.js';
 import { Checkbox, TextField, useForm } from '../ui/field.js';
 import { base64 } from '../ui/names.js';
@@ -56,7 +57,7 @@ async function* allVersions(bucket: string): AsyncGenerator<VersionReport> {
 async function refuseLocked(bucket: string): Promise<void> {
   for await (const { key, retention, legal_hold: isHeld } of allVersions(bucket)) {
     if (isHeld) throw new Error(`The bucket stays, because "${key}" is under a legal hold.`);
-    if (retention !== null && retention.until * 1000 > Date.now()) {
+    if (retention !== null && retention.until * 1000 > browserNowMs()) {
       throw new Error(`The bucket stays, because "${key}" is locked until ${formatLocalTime(retention.until)}.`);
     }
   }
