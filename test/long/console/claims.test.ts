@@ -7,7 +7,7 @@ import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
 import { button, choose, dialog, row, submit } from '../../e2e/console/files-page.js';
 import { checkAccessibility, ConsoleRig, needsChromium, screenshots, visit } from '../../e2e/console/rig.js';
-import { TestPool } from '../../support/pool.js';
+import { TestPool, until } from '../../support/pool.js';
 import { S3Pool } from '../../support/s3-pool.js';
 import { Hook } from '../targets/rig.js';
 
@@ -93,6 +93,10 @@ await t.test('files, targets and accounts', options, async (t) => {
     t.equal(await row(page, /Never/).count(), 0);
     await ostraka('key', 'disable', key.accessKeyId);
     await t.rejects(s3.clientFor(key).send(new ListBucketsCommand({})), { name: 'InvalidAccessKeyId' });
+    // The line is written after the response, and the page searches only once.
+    const isRecorded = async () =>
+      (await pool.ostraka(['audit', pool.name, '--denied'])).stdout.includes('ListBuckets');
+    await until('the refusal is recorded', isRecorded);
     await page.getByRole('link', { name: 'Activity' }).click();
     await row(page, /ann.*denied.*not authenticated/).waitFor();
   });

@@ -74,10 +74,11 @@ export const monitoringActions: readonly Action[] = [
     operations: ['alert-set'],
     routes: ['endpoint'],
     async plan(world) {
-      const { id } = await newReceiver(world);
+      const { hook, id } = await newReceiver(world);
       return {
         command: (api) => api.call('alert-set', { id, level: 'info' }),
         sets: { [`alert/${id}/level`]: 'info' },
+        check: () => claimAlerts(world, { [hook]: 1 }),
       };
     },
   },
