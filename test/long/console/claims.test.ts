@@ -95,7 +95,7 @@ await t.test('files, targets and accounts', options, async (t) => {
     await t.rejects(s3.clientFor(key).send(new ListBucketsCommand({})), { name: 'InvalidAccessKeyId' });
     // The line is written after the response, and the page searches only once.
     const isRecorded = async () =>
-      (await pool.ostraka(['audit', pool.name, '--denied'])).stdout.includes('ListBuckets');
+      (await pool.ostraka(['audit', pool.name, '--denied'])).stdout.includes(key.accessKeyId);
     await until('the refusal is recorded', isRecorded);
     await page.getByRole('link', { name: 'Activity' }).click();
     await row(page, /ann.*denied.*not authenticated/).waitFor();
