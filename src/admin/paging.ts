@@ -43,6 +43,26 @@ export function directoryQuotas(client: Pick<DaemonClient, 'request'>): Promise<
   );
 }
 
+type Version = AnswerOf<'version-list'>['items'][number];
+
+/** Returns the `after` that continues a list of versions behind this one. */
+export function afterVersion({ key, id }: Pick<Version, 'key' | 'id'>): { key: string; id: string } {
+  return { key: btoa(String.fromCharCode(...new TextEncoder().encode(key))), id };
+}
+
+/** Yields the versions and delete markers of a key or, with `below`, of all keys that begin with it. */
+export async function* listVersions(
+  client: Pick<DaemonClient, 'request'>,
+  place: Pick<ControlRequest<'version-list'>, 'bucket' | 'key' | 'below'>,
+): AsyncGenerator<Version> {
+  let last: Version | undefined;
+  do {
+    const { items } = await client.request({ verb: 'version-list', ...place, after: last && afterVersion(last) });
+    yield* items;
+    last = items.at(-1);
+  } while (last !== undefined);
+}
+
 /** Sends the request that starts a paged task, and yields each of its pages. */
 export async function* taskPages<R extends ControlRequest<TaskVerb>>(
   client: Pick<DaemonClient, 'request'>,

@@ -1,13 +1,12 @@
 /** Deletes a bucket. For the operator, its older versions and the policies that concern only it can go with it. */
 import { useState } from 'preact/hooks';
 import type { PolicyDetails } from '../../admin/accounts/reports.js';
-import { allPages } from '../../admin/paging.js';
+import { allPages, listVersions } from '../../admin/paging.js';
 import type { VersionReport } from '../../admin/versions/operations.js';
 import { ApiError, control } from '../api/client.js';
 import { browserNowMs } from '../ui/clock.js';
 import { FormDialog } from '../ui/dialog.js';
 import { Checkbox, TextField, useForm } from '../ui/field.js';
-import { base64 } from '../ui/names.js';
 import { formatLocalTime } from '../ui/format.js';
 import { ONCE, useLoad } from '../ui/load.js';
 import { href, navigate } from '../ui/router.js';
@@ -38,21 +37,17 @@ async function fetchOwnPolicies(bucket: string): Promise<PolicyDetails[]> {
   return own;
 }
 
-async function deletePolicy({ policy, users, groups, roles, attachment_count: count }: PolicyDetails): Promise<void> {
-  if (count > 0) await control({ verb: 'policy-detach', policies: [policy], users, groups, roles });
-  await control({ verb: 'policy-delete', name: policy });
-}
-
-async function* allVersions(bucket: string): AsyncGenerator<VersionReport> {
-  let after: { key: string; id: string } | undefined;
-  for (;;) {
-    const { items } = await control({ verb: 'version-list', bucket, key: '', below: true, after });
-    const last = items.at(-1);
-    if (last === undefined) return;
-    yield* items;
-    after = { key: base64(last.key), id: last.id };
+/** Reads each policy again, because it may have been changed since the dialog named it. */
+async function deletePolicies(bucket: string, named: readonly PolicyDetails[]): Promise<void> {
+  if (named.length === 0) return;
+  for (const { policy, users, groups, roles, attachment_count: count } of await fetchOwnPolicies(bucket)) {
+    if (!named.some((each) => each.policy === policy)) continue;
+    if (count > 0) await control({ verb: 'policy-detach', policies: [policy], users, groups, roles });
+    await control({ verb: 'policy-delete', name: policy });
   }
 }
+
+const allVersions = (bucket: string) => listVersions({ request: control }, { bucket, key: '', below: true });
 
 async function refuseLocked(bucket: string): Promise<void> {
   for await (const { key, retention, legal_hold: isHeld } of allVersions(bucket)) {
@@ -100,10 +95,7 @@ export function DeleteBucketDialog({ source, name, published, isVersioned, hasOb
       await deleteHistory(name);
       await source.remove(name, form.keepFiles);
     });
-    // A policy may have been changed since the dialog named it.
-    for (const present of form.policies && policies.length > 0 ? await fetchOwnPolicies(name) : []) {
-      if (policies.some(({ policy }) => policy === present.policy)) await deletePolicy(present);
-    }
+    if (form.policies) await deletePolicies(name, policies);
     toast(`The bucket ${name} is deleted.`);
     navigate(href(['buckets']), { replace: true });
   };

@@ -1,7 +1,8 @@
 /** The operator's files: the whole tree, through the routes below /api/files and the control requests. */
 import type { RemovalReport, TagsReport, StartedUploadReport } from '../../frontend/console/files/messages.js';
 import { api, ApiError, contentUrl, control, type Query, type RequestOptions } from '../api/client.js';
-import { base64, escapeName, escapePath } from '../ui/names.js';
+import { afterVersion } from '../../admin/paging.js';
+import { escapeName, escapePath } from '../ui/names.js';
 import { itemObjectAddress, itemPath, type FileSource, type Item, type FolderListing } from './source.js';
 
 /** The progress bar moves once for each part. */
@@ -65,7 +66,7 @@ export const poolSource: FileSource = {
 
   async versions(item, id) {
     const object = itemObjectAddress(item);
-    const after = id === undefined ? undefined : { key: base64(object.key), id };
+    const after = id === undefined ? undefined : afterVersion({ key: object.key, id });
     return (await control({ verb: 'version-list', ...object, below: false, after })).items;
   },
 

@@ -93,5 +93,3 @@ export function requestPaths(path: BrowserPath, to: BrowserPath) {
   const isText = !/\p{Cs}/u.test([...path, ...to].join('/'));
   return isText ? { path, to } : { path: path.map(escapeName), to: to.map(escapeName), escaped: true };
 }
-
-export const base64 = (text: string): string => btoa(String.fromCharCode(...new TextEncoder().encode(text)));

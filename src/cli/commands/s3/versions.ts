@@ -4,6 +4,7 @@ import { lstat, open, realpath, stat, unlink, type FileHandle } from 'node:fs/pr
 import { basename, dirname, join } from 'node:path';
 import type { ObjectPlace } from '../../../admin/api/paths.js';
 import type { AnswerOf, DaemonClient, Verb } from '../../../admin/operations.js';
+import { listVersions } from '../../../admin/paging.js';
 import type { VersionReport, VersionPiece } from '../../../admin/versions/operations.js';
 import { asOperatingError, isErrno, OperatingError, refuse } from '../../../base/errors.js';
 import { shellWordForMessage } from '../../../base/printable.js';
@@ -124,22 +125,11 @@ async function splitPath(file: string): Promise<{ directory: string; rest: strin
   }
 }
 
-async function fetchAll(client: DaemonClient, place: ObjectPlace, below: boolean): Promise<VersionReport[]> {
-  const found: VersionReport[] = [];
-  for (;;) {
-    const last = found.at(-1);
-    const after = last === undefined ? undefined : { key: Buffer.from(last.key).toString('base64'), id: last.id };
-    const { items } = await client.request({ verb: 'version-list', ...place, below, after });
-    if (items.length === 0) return found;
-    found.push(...items);
-  }
-}
-
 /** A path may have been a file at one time and a directory at another. */
 async function versionsAt(client: DaemonClient, { bucket, key }: ObjectPlace): Promise<VersionReport[]> {
-  const own = key === '' ? [] : await fetchAll(client, { bucket, key }, false);
+  const own = key === '' ? [] : await Array.fromAsync(listVersions(client, { bucket, key, below: false }));
   const prefix = key === '' ? '' : `${key}/`;
-  const below = await fetchAll(client, { bucket, key: prefix }, true);
+  const below = await Array.fromAsync(listVersions(client, { bucket, key: prefix, below: true }));
   return own.concat(below);
 }
 
