@@ -173,10 +173,11 @@ async function withRemedy(
     const hint = 'Delete those first, for example with a lifecycle rule. The present files can stay.';
     return new OperatingError(code, message, { hint, field: 'versions' });
   }
-  const hint = isLocked
+  const remedy = isLocked
     ? 'A bucket with Object Lock cannot leave files behind. Copy what you need elsewhere, and delete its objects.'
     : 'Delete its objects first, or keep them as files with --keep-files.';
-  return new OperatingError(code, message, { hint });
+  const versions = bucket.versioning === undefined ? '' : ' Old versions and delete markers must be deleted too.';
+  return new OperatingError(code, message, { hint: remedy + versions });
 }
 
 async function deleteBucket(context: OperationContext, name: string, keepFiles: boolean): Promise<BucketReport> {
