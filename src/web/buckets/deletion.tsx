@@ -10,6 +10,7 @@ import { Checkbox, TextField, useForm } from '../ui/field.js';
 import { formatLocalTime } from '../ui/format.js';
 import { ONCE, useLoad } from '../ui/load.js';
 import { href, navigate } from '../ui/router.js';
+import { ErrorState } from '../ui/states.js';
 import { toast } from '../ui/toast.js';
 import type { BucketProps } from './source.js';
 
@@ -104,7 +105,7 @@ export function DeleteBucketDialog({ source, name, published, isVersioned, hasOb
       title={`Delete ${name}?`}
       submitLabel="Delete"
       danger
-      disabled={typed !== name || (own.data === undefined && own.error === undefined)}
+      disabled={typed !== name || own.data === undefined}
       onSubmit={remove}
       onClose={onClose}
     >
@@ -117,6 +118,9 @@ export function DeleteBucketDialog({ source, name, published, isVersioned, hasOb
       )}
       {source.isOperator && isVersioned && (
         <Checkbox label="Delete the older versions for good" {...field('versions')} />
+      )}
+      {own.data === undefined && own.error !== undefined && (
+        <ErrorState error={own.error} title="The bucket's policies could not be checked" retry={own.reload} />
       )}
       {policies.length > 0 && (
         <Checkbox

@@ -1,5 +1,6 @@
 /** Lists the versions of a file, and restores or deletes one. */
 import { Button } from '../ui/button.js';
+import { browserNowMs } from '../ui/clock.js';
 import { confirm } from '../ui/dialog.js';
 import { formatBytes, formatLocalTime } from '../ui/format.js';
 import { Badge } from '../ui/indicators.js';
@@ -21,7 +22,9 @@ const COLUMNS: readonly Column<Version>[] = [
         {formatLocalTime(modified)}{' '}
         {isMarker ? <Badge tone="warning">Deleted</Badge> : latest && <Badge tone="good">Current</Badge>}{' '}
         {isHeld && <Badge tone="info">Legal hold</Badge>}{' '}
-        {retention && <Badge tone="info">Locked until {formatLocalTime(retention.until)}</Badge>}
+        {retention && retention.until * 1000 > browserNowMs() && (
+          <Badge tone="info">Locked until {formatLocalTime(retention.until)}</Badge>
+        )}
       </>
     ),
   },

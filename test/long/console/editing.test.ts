@@ -145,6 +145,35 @@ await t.test('things that can be changed', { ...needsChromium, timeout: 600_000 
     t.same(await policiesOf('camera'), ['camera', 'own-buckets'], "another bucket's key stays");
   });
 
+  await t.test('a bucket is deleted only with its policies as they are now', async (t) => {
+    const store = async (Resource: string[]) => {
+      const file = join(pool.root, 'policy.json');
+      const Statement = [{ Effect: 'Allow', Action: 's3:GetObject', Resource }];
+      await writeFile(file, JSON.stringify({ Version: '2012-10-17', Statement }));
+      await ostraka('policy', 'create', 'reader', file, '--replace');
+    };
+    await ostraka('bucket', 'create', 'drafts');
+    await store(['arn:aws:s3:::drafts/*']);
+    await visit(page, '#/buckets/drafts');
+    await page.route('**/api/**', (route) =>
+      `${route.request().url()} ${route.request().postData()}`.includes('policy-list')
+        ? route.abort()
+        : route.continue(),
+    );
+    await button(page, 'Delete the bucket').click();
+    await dialog(page).getByLabel('Type drafts to confirm').fill('drafts');
+    await dialog(page).getByText("The bucket's policies could not be checked").waitFor();
+    t.ok(await button(dialog(page), 'Delete').isDisabled());
+
+    await page.unrouteAll();
+    await button(dialog(page), 'Try again').click();
+    await dialog(page).getByText('the next bucket of this name: reader.').waitFor();
+    await store(['arn:aws:s3:::drafts/*', 'arn:aws:s3:::taxes/*']);
+    await submit(page, {}, 'Delete');
+    await page.getByText('The bucket drafts is deleted.').waitFor();
+    await t.resolves(ostraka('policy', 'show', 'reader'), 'a policy that was widened meanwhile stays');
+  });
+
   await t.test('a lock keeps the bucket before any version is deleted', async (t) => {
     const Bucket = 'minutes';
     await ostraka('bucket', 'create', Bucket, '--object-lock');
