@@ -7,6 +7,7 @@ import t, { type Test } from 'tap';
 import { must } from '../../src/base/assert.js';
 import { OperatingError } from '../../src/base/errors.js';
 import { ROUTES } from '../../src/frontend/s3/operations/routes.js';
+import { decodeSnapshotTotals } from '../../src/metadata/index/schema/snapshot-rows.js';
 import { TABLES } from '../../src/metadata/index/schema/tables.js';
 import { countedUsage } from '../../src/engine/namespace/transactions/quotas.js';
 import { checkRows } from '../engine/namespace/check.js';
@@ -91,10 +92,14 @@ async function holdings(pool: Pool, { mayChange }: Case): Promise<string> {
   if (mayChange !== undefined) return totals;
   const tables = await rowsByTable(pool.index);
   tables.delete(String.fromCharCode(TABLES.counters));
+  // An undo snapshot that a refused restore has deleted again uses up a slot.
+  const [snapshotTotals] = tables.get(String.fromCharCode(TABLES.snapshotTotals)) ?? [];
+  tables.delete(String.fromCharCode(TABLES.snapshotTotals));
+  const savedBytes = snapshotTotals && decodeSnapshotTotals(snapshotTotals.value).savedBytes;
   const rows = [...tables.values()]
     .flat()
     .map(({ key, value }) => `${key.toString('latin1')}=${value.toString('latin1')}`);
-  return [totals, ...rows].join('\n');
+  return [totals, savedBytes, ...rows].join('\n');
 }
 
 async function lift({ namespace, storage }: Pool): Promise<void> {
