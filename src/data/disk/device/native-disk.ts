@@ -7,7 +7,7 @@
  */
 import { constants } from 'node:os';
 import { join } from 'node:path';
-import { assert, must } from '../../../base/assert.js';
+import { must } from '../../../base/assert.js';
 import { systemClock, type Cancel, type Clock } from '../../../base/async/clock.js';
 import { describeProcess } from '../../../base/describe-process.js';
 import { isDescriptorShortage, retryOnShortage } from '../../../base/async/descriptors.js';
@@ -301,11 +301,12 @@ export class NativeFile implements DiskFile {
   }
 
   /**
-   * Returns the native handle, for stripe calls that span several disks. Throws if the disk was closed or abandoned.
+   * Returns the native handle, for stripe calls that span several disks. Throws if the file or its disk was closed.
    */
   usableHandle(): FileHandle {
     this.directory.checkUsable();
-    assert(this.#handle !== undefined, () => `${this.path} is closed`);
+    // A voter that goes offline closes its files while a write is between two steps.
+    if (this.#handle === undefined) throw diskError('EBADF', this.directory.directory, `has closed ${this.path}`);
     return this.#handle;
   }
 

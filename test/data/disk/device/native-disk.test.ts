@@ -218,3 +218,11 @@ void t.test('a disk that hangs is left behind, the others go on', { timeout: 60_
   for (let round = 0; round < 1000 && io.hungThreads() > 0; round++) await fine.list('');
   t.equal(io.hungThreads(), 0, 'the thread came back and ended');
 });
+
+void t.test('a call on a closed file fails as on the simulated disk, and is no bug', async (t) => {
+  const directory = await opened(t, directoryOf(t));
+  const file = await directory.open('log', { create: true, write: true });
+  await file.close();
+  await t.rejects(file.preallocate(0, 4096), { code: 'EBADF' });
+  await t.rejects(file.writeSynced(0, [Buffer.from('x')]), { code: 'EBADF' });
+});
