@@ -41,7 +41,7 @@ const LIMITS = {
   },
   'an exceeded quota': {
     code: 'EDQUOT',
-    refuses: ['bytes', 'inodes'],
+    refuses: ['bytes', 'inodes', 'unexceeded'],
     impose: ({ namespace }) => namespace.setQuota(ROOT, { bytesMax: 1, inodesMax: 1 }),
   },
   'a full pool': { code: 'ENOSPC', refuses: ['space'], impose: ({ storage }) => (storage.capacityBytes = 0) },

@@ -81,7 +81,7 @@ export const MOUNT_CASES: Readonly<Record<Exclude<keyof Namespace, NoOperation>,
     },
   },
   open: {
-    'for writing': simply([], (place) => place.opened(place.file, () => undefined)),
+    'for writing': simply([], (place) => place.opened(place.file, () => undefined), ['unexceeded']),
     'with O_TRUNC': simply([], (place) => place.opened(place.file, () => undefined, O_RDWR | O_TRUNC), KEPT_COPY),
   },
   setattr: {

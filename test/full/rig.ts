@@ -9,11 +9,12 @@ import type { ServedRig } from '../frontend/s3/operations/fixture.js';
 /**
  * What an operation needs:
  * - `bytes` and `inodes`: room in the quota.
+ * - `unexceeded`: a quota that may be full, but is not exceeded.
  * - `space`: room in the pool, which includes room in its index.
  * - `index`: room in the index only.
  * - `saved`: room in the index if a snapshot shows what it changes, because it then frees nothing.
  */
-export type Need = 'bytes' | 'inodes' | 'space' | 'index' | 'saved';
+export type Need = 'bytes' | 'inodes' | 'unexceeded' | 'space' | 'index' | 'saved';
 
 export interface Case {
   readonly needs: readonly Need[];

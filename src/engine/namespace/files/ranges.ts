@@ -111,6 +111,10 @@ export class RangeOperations {
     const { writeBack, lockedFiles } = this.#options;
     lockedFiles.checkChange(active, !mode.punch && !mode.zero);
     await this.#settle(active);
+    const { admission } = writeBack;
+    // A larger size leaves an older version, as a truncation does.
+    const leavesVersion = !mode.keepSize && end > active.row.size && !active.writesVersion && !active.restoring;
+    if (leavesVersion && admission.countsVersions) await admission.checkTruncation(active.row, end);
     if (!mode.punch) await preallocate(this.#options, active, { start: offset, end });
     const writeBuffer = writeBack.noteContentChange(active, caller);
     const clears = mode.punch || mode.zero;
