@@ -16,5 +16,4 @@ esbuild=$(node -p 'require.resolve("esbuild/bin/esbuild")')
 "$esbuild" src/packaging/bundle.ts --bundle --packages=external --platform=node --format=esm --log-level=warning \
   --outfile=dist/bundler.js
 node dist/bundler.js
-sh native/released-paths.sh
 sh src/web/build.sh

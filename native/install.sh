@@ -36,13 +36,5 @@ fi
 # The outer make's settings would apply to the builds of the native modules too.
 unset MAKEFLAGS MAKELEVEL MFLAGS
 sh native/sqlite.sh installed
-# The new threads of a running daemon of 0.3.0 or earlier need files at the paths from which it has loaded SQLite. If
-# npm builds this package, it may be building those at the same time.
-if ! [ -d src ] || [ -z "${npm_lifecycle_event:-}" ]; then
-  for name in better-sqlite3 better-sqlite3-multiple-ciphers; do
-    released=node_modules/$name/build/Release/better_sqlite3.node
-    [ -e "$released" ] || install -D -m 644 native/sqlite/build/better_sqlite3.node "$released"
-  done
-fi
 # bin/ostraka.js takes the results of this step as the sign that all is built.
 sh native/build.sh

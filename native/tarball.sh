@@ -15,8 +15,7 @@ trap 'rm -rf "$stage"' EXIT
 trap 'exit 1' HUP INT TERM
 cp -R --parents bin binding.gyp dist/bundle dist/web docs types CHANGELOG.md CONTRIBUTING.md LICENSE README.md "$stage"
 tar -c --exclude=build --exclude=test native/io native/fuse | tar -x -C "$stage"
-for script in build install node-headers released-paths requirements sqlite; do cp "native/$script.sh" "$stage/native"; done
-sh "$stage/native/released-paths.sh"
+for script in build install node-headers requirements sqlite; do cp "native/$script.sh" "$stage/native"; done
 sh native/commit.sh >"$stage/dist/commit"
 
 add_sources() ( # PACKAGE PATH..

@@ -7,7 +7,7 @@ import { keyOperations } from './accounts/keys.js';
 import { policyOperations } from './accounts/policies.js';
 import { roleOperations } from './accounts/roles.js';
 import { userOperations } from './accounts/users.js';
-import type { AdminOperation, Parsed } from './api/operation.js';
+import type { AdminOperation } from './api/operation.js';
 import { OperationTable } from './api/table.js';
 import { applyOperations } from './apply/operations.js';
 import { backupOperations } from './backups/operations.js';
@@ -81,12 +81,10 @@ type ByVerb = { [Each in (typeof ALL)[number] as Each['name']]: Each };
 /** The name of an operation. */
 export type Verb = keyof ByVerb;
 
-/** A request with every field that has a default, because a daemon of an earlier version needs those. */
-export type ControlRequest<V extends Verb = Verb> = {
-  [Each in V]: { readonly verb: Each } & Frozen<Parsed<ByVerb[Each]['request']>>;
-}[V];
+/** A request of an operation, in which the fields with a default may be left out. */
+export type ControlRequest<V extends Verb = Verb> = { [Each in V]: { readonly verb: Each } & InputOf<Each> }[V];
 
-/** The fields of a request over HTTP, where those with a default may be left out. */
+/** The fields of such a request. */
 export type InputOf<V extends Verb> = Frozen<Input<ByVerb[V]['request']>>;
 type Input<Request extends v.ObjectEntries> = v.InferInput<v.StrictObjectSchema<Request, undefined>>;
 

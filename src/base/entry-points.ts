@@ -16,8 +16,6 @@ export const ENTRY_POINTS = {
   'replica-thread': 'metadata/index/sqlite/replica-worker',
   'key-thread': 'admin/backups/key-thread',
   'heap-option': 'pool/process/print-heap-option',
-  // A daemon of 0.4.0 loads this to send its first alert after an upgrade.
-  smtp: 'admin/monitoring/alerts/smtp',
 } as const;
 
 export type EntryPoint = keyof typeof ENTRY_POINTS;

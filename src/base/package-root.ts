@@ -20,12 +20,18 @@ const moduleFolder = dirname(fileURLToPath(import.meta.url));
 /** The absolute path of the package's folder. */
 export const packageRoot: string = must(find(moduleFolder), 'package.json not found above the program');
 
+/** Reads the number of the installed release, such as `1.2.3`. */
+export async function packageRelease(): Promise<string> {
+  const { version } = JSON.parse(await readFile(join(packageRoot, 'package.json'), 'utf8')) as { version: string };
+  return version;
+}
+
 /**
  * Reads the installed version. If the build knew its commit, that follows as SemVer's build metadata, as in
  * `1.2.3+0123abcd`.
  */
 export async function packageVersion(): Promise<string> {
-  const { version } = JSON.parse(await readFile(join(packageRoot, 'package.json'), 'utf8')) as { version: string };
+  const version = await packageRelease();
   const commit = (await readFile(join(packageRoot, 'dist/commit'), 'utf8').catch(orElse(''))).trim();
   return commit === '' ? version : `${version}+${commit}`;
 }

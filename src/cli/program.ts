@@ -384,10 +384,5 @@ function splitEndpoint(line: readonly string[]): { endpoint: string | undefined;
 export async function runCommand(context: CommandContext, line: readonly string[]): Promise<void> {
   const { endpoint, words } = splitEndpoint(line);
   const program = await buildProgram({ ...context, endpoint }, words[0]);
-  let ordered = words;
-  if (words[0] === 'encryption') {
-    const { withCommandFirst } = await import('./commands/pools/encryption.js');
-    ordered = await withCommandFirst(program, context.folders, words);
-  }
-  await program.parseAsync(ordered, { from: 'user' });
+  await program.parseAsync(words, { from: 'user' });
 }

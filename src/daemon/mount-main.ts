@@ -31,7 +31,7 @@ export async function runNodeMount(
   await manager?.ready(systemClock, summary);
   // The service manager keeps the connection, so that the mount and its open files survive if this process is killed.
   if (mount.connection !== undefined) await manager?.keep(systemClock, CONNECTION_NAME, mount.connection);
-  await notifyLauncher({ ready: { readOnlyReason: mount.readOnlyReason ?? null, messages: mount.notices } });
+  await notifyLauncher({ ready: { readOnlyReason: null, messages: mount.notices } });
   stops.serves(mount);
   // A request through the mount would wait for a leader, which a restart of this process cannot bring back.
   const watched = { probe: () => Promise.resolve(), summary: () => Promise.resolve(summary) };

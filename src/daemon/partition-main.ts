@@ -24,7 +24,6 @@ import type { FullEtcdHandler } from '../cluster/log/etcd-log.js';
 import { LOGS_BYTES_MAX } from '../cluster/log/limits.js';
 import { Peers } from '../cluster/peers/peers.js';
 import { partitionsSharing } from '../cluster/registry/log-etcds.js';
-import { LEASES_FEATURE, nodesWithout } from '../cluster/registry/node-features.js';
 import { resign } from '../cluster/registry/node-session.js';
 import { openLeadership } from '../cluster/registry/split-leadership.js';
 import { watchCluster } from '../cluster/registry/watch-cluster.js';
@@ -159,7 +158,6 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
     socketOf,
     shared,
     refusal: () => whenFull.refusal,
-    mayLease: () => nodesWithout(view.registry, LEASES_FEATURE).length === 0,
     nodeSocket: (each) => poolPaths(ownFolders(), partitionName(name, each)).socket,
     publicUrl: view.registry.alive.get(node.name)?.endpoint ?? undefined,
     log,

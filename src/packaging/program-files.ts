@@ -42,12 +42,10 @@ exec "$root/node" ${words.join(' ')} "$@"
 async function addScripts(tree: PackageTree): Promise<void> {
   const manifest = { name: 'ostraka', version: await packageVersion(), type: 'module' };
   await tree.write('package.json', `${JSON.stringify(manifest)}\n`);
-  for (const folder of ['dist/bundle', 'dist/process', 'dist/web']) {
+  for (const folder of ['dist/bundle', 'dist/web']) {
     await tree.copyFolder(join(packageRoot, folder), folder);
   }
   await tree.write('ostraka', launcher(['$root/dist/bundle/ostraka.js']), 0o755);
-  // During a downgrade, /usr/bin/ostraka of 0.4.0 or earlier runs this file.
-  await tree.write('dist/src/cli/main.js', "import '../../bundle/ostraka.js';\n");
   const options = daemonCommand().slice(1, -1);
   const fixedOptions = options.filter((word) => !isHeapOption(word));
   await tree.write('daemon', launcher([HEAP_AT_START, ...fixedOptions, '$root/dist/bundle/daemon.js']), 0o755);

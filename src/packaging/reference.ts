@@ -58,7 +58,6 @@ function settings(): string[] {
       CACHE_FIELDS.some((field) => field === each.field)
         ? 'The default and the limit [grow with the memory](../../start/planning.md#memory).'
         : '',
-      each.alias === undefined ? '' : `\`${each.alias}\` is an alias.`,
       each.live ? '' : 'A change takes effect at the next mount.',
     ]),
   ];

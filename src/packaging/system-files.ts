@@ -9,13 +9,11 @@ import { resolveUserFolders } from '../pool/config/folders.js';
 import { unitNames } from '../pool/config/units.js';
 import type { PackageTree } from './tree.js';
 
-/** Until an upgrade is configured, the current copy may be that of 0.4.0 or earlier, which has no launcher. */
 const COMMAND = `#!/bin/sh
 root=$(command -p readlink -e ${DEBIAN_FOLDER}/current) || {
   echo 'ostraka: the package is not configured. Run "dpkg --configure ostraka".' >&2
   exit 1
 }
-[ -e "$root/ostraka" ] || exec "$root/node" "$root/dist/src/cli/main.js" "$@"
 exec "$root/ostraka" "$@"
 `;
 

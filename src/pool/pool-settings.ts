@@ -221,7 +221,7 @@ async function readRows(index: IndexStore, log: Log): Promise<Revised> {
     try {
       Object.assign(
         settings,
-        settingKeys.find((each) => (each.alias ?? each.key) === name)?.parse(decodeSetting(value)),
+        settingKeys.find((each) => (each.row ?? each.key) === name)?.parse(decodeSetting(value)),
       );
     } catch (thrown) {
       log('warn', `the setting ${name} in the index cannot be used`, { error: asOperatingError(thrown).message });
@@ -239,7 +239,7 @@ async function writeRows(
   const effective = effectiveSettings(settings);
   const rows = settingKeys
     .filter(({ field }) => settings[field] !== undefined)
-    .map((key) => ({ key: rowKey(key.alias ?? key.key), value: encodeSetting(key.format(effective)) }));
+    .map((key) => ({ key: rowKey(key.row ?? key.key), value: encodeSetting(key.format(effective)) }));
   rows.push({ key: settingsRevisionKey(), value: encodeSetting(String(revision)) });
   if (scrubPresetAt !== undefined) rows.push({ key: scrubPresetKey(), value: encodeSetting(String(scrubPresetAt)) });
   await index.transact(async (tx) => {

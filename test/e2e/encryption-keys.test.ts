@@ -107,7 +107,7 @@ t.test('a missing, wrong or unusable key changes nothing', { skip: longOnly }, a
     ['recover', name, '--yes'],
     ['index', 'import', name, join(pool.root, 'export'), '--yes'],
     ['import', '--disk', ...pool.disks],
-    ['encryption', name, 'replace-recovery-key'],
+    ['encryption', 'replace-recovery-key', name],
   ];
   for (const command of commands) {
     t.match(
@@ -126,7 +126,7 @@ t.test('a missing, wrong or unusable key changes nothing', { skip: longOnly }, a
   }
   t.match(await attempt(pool, 'check', name, '--key-file', `${wrong}.none`), { code: exitCodes.missing.code });
   t.match((await pool.ostraka(['status', name])).stdout, /encrypted +yes/);
-  t.match(await pool.json(['encryption', name, 'status']), {
+  t.match(await pool.json(['encryption', 'status', name]), {
     encrypted: true,
     slots: [{ kind: 'key-file' }, { kind: 'recovery' }],
   });
@@ -204,12 +204,12 @@ t.test('passphrases and the recovery key', { skip: longOnly }, async (t) => {
   t.match(mounted, { code: 0, stdout: /wrong key or passphrase[^]*is mounted/ });
   await writeFile(pool.at('file'), 'content');
   const forgotten = [recoveryKey.toLowerCase(), 'the second passphrase', 'the second passphrase'];
-  t.equal((await typing(pool, forgotten, 'encryption', name, 'change-passphrase')).code, 0);
+  t.equal((await typing(pool, forgotten, 'encryption', 'change-passphrase', name)).code, 0);
   await pool.unmount();
   t.match(await piping(pool, 'caf\u00e9 au lait, hot', 'check', name, '--key-file', '-'), { code: DENIED });
 
   const passphrase = await keyFile(pool, 'passphrase', 'the second passphrase\n');
-  const replace = [process.execPath, mainProgram, 'encryption', name, 'replace-recovery-key', '--key-file', passphrase];
+  const replace = [process.execPath, mainProgram, 'encryption', 'replace-recovery-key', name, '--key-file', passphrase];
   for (const script of ['"$@" | true', '"$@" >/dev/full']) {
     await run('sh', ['-c', script, 'sh', ...replace], { env: pool.env, mayFail: true });
   }
@@ -254,27 +254,27 @@ t.test('keys change without two disks, and survive new disks and a recovery', { 
       .map(({ state }) => state[0])
       .join('');
   const onDisk = await keyFile(pool, 'disk0/key');
-  t.match(await attempt(pool, 'encryption', name, 'add-key', '--new-key-file', onDisk), {
+  t.match(await attempt(pool, 'encryption', 'add-key', name, '--new-key-file', onDisk), {
     stderr: /is on a disk of the pool/,
   });
   await rm(onDisk);
   await move(pool.disks.slice(0, 2), '', '.away');
   await pool.mount();
   await writeFile(pool.at('file'), 'content');
-  t.match(await pool.json(['encryption', name, 'add-key', '--new-key-file', second]), { added_slots: [3] });
-  t.match(await attempt(pool, 'encryption', name, 'add-key', '--new-key-file', second), {
+  t.match(await pool.json(['encryption', 'add-key', name, '--new-key-file', second]), { added_slots: [3] });
+  t.match(await attempt(pool, 'encryption', 'add-key', name, '--new-key-file', second), {
     stderr: /already in slot 3/,
   });
   t.equal(
-    (await attempt(pool, 'encryption', name, 'remove-key')).code,
+    (await attempt(pool, 'encryption', 'remove-key', name)).code,
     DENIED,
     'the remembered file does not select itself',
   );
   const removed = await pool.ostraka(['encryption', 'remove-key', name, '1']);
   t.match(removed.stderr, /2 disks still hold the old key slots[^]*remembered key file .* no longer unlocks/);
-  await pool.ostraka(['encryption', name, 'remember-key-file', '--key-file', second]);
-  t.match((await pool.ostraka(['encryption', name, 'remove-key', '2'])).stderr, /no recovery key now/);
-  t.match(await attempt(pool, 'encryption', name, 'remove-key', '3'), {
+  await pool.ostraka(['encryption', 'remember-key-file', name, '--key-file', second]);
+  t.match((await pool.ostraka(['encryption', 'remove-key', name, '2'])).stderr, /no recovery key now/);
+  t.match(await attempt(pool, 'encryption', 'remove-key', name, '3'), {
     code: exitCodes.refused.code,
     stderr: /last key/,
   });
@@ -311,7 +311,7 @@ t.test(
     const away = pool.disks.slice(0, 3);
     for (const disk of away) await rename(disk, `${disk}.away`);
     t.match((await pool.mount()).stdout, /read-only/);
-    const refused = await attempt(pool, 'encryption', pool.name, 'remove-key', '2');
+    const refused = await attempt(pool, 'encryption', 'remove-key', pool.name, '2');
     t.match(refused, { code: exitCodes.disks.code, stderr: /must reach a majority/ });
     await rm(pool.keyFile);
     for (const disk of away) await rename(`${disk}.away`, disk);

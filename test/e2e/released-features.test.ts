@@ -198,7 +198,7 @@ for (const kind of ['encrypted', 'plain'] as const) {
         for (const disk of pool.disks) await rm(join(disk, 'quorum'), { recursive: true });
         const from = source === 'latest' ? source : join(pool.root, source);
         t.match(
-          (await pool.ostraka(['recover', pool.name, '--from-snapshot', from, '--yes'])).stdout,
+          (await pool.ostraka(['recover', pool.name, '--from-index-backup', from, '--yes'])).stdout,
           'No file has lost data.',
         );
         const s3 = S3Pool.around(t, pool, true);

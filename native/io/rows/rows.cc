@@ -3,7 +3,6 @@
 
 #include <sqlite3ext.h>
 
-#include <atomic>
 #include <cinttypes>
 #include <cstdio>
 #include <memory>
@@ -13,8 +12,7 @@
 
 #include "codec/format.h"
 
-// The macros of sqlite3ext.h call SQLite through this variable. A process can hold two copies of SQLite, so `Library`
-// sets it on each entry.
+// The macros of sqlite3ext.h call SQLite through this variable. Each thread sets it when it loads the extension.
 static thread_local const sqlite3_api_routines* sqlite3_api;
 
 namespace ostraka {
@@ -268,7 +266,7 @@ void copyDatabase(sqlite3_context* context, sqlite3_value** arguments) {
 }
 
 template <void (*function)(sqlite3_context*, sqlite3_value**)>
-void guarded(sqlite3_context* context, sqlite3_value** arguments) {
+void call(sqlite3_context* context, int, sqlite3_value** arguments) {
   try {
     function(context, arguments);
   } catch (const Failure& failure) {
@@ -279,41 +277,6 @@ void guarded(sqlite3_context* context, sqlite3_value** arguments) {
   }
 }
 
-// The functions as one copy of SQLite calls them.
-template <bool encrypted>
-class Library {
- public:
-  static int load(sqlite3* db, const sqlite3_api_routines* api) {
-    sqlite3_api = api_ = api;
-    constexpr int flags = SQLITE_UTF8 | SQLITE_DIRECTONLY;
-    for (const int status :
-         {sqlite3_create_function(db, "write_rows", 2, flags, nullptr, call<writeRows>, nullptr, nullptr),
-          sqlite3_create_function(db, "found_row", 2, flags, nullptr, call<foundRow>, nullptr, nullptr),
-          sqlite3_create_function(db, "staged_through", 1, flags, nullptr, call<stagedThrough>, nullptr, nullptr),
-          sqlite3_create_function(db, "verified_value", 4, flags, nullptr, call<verifiedValue>, nullptr, nullptr),
-          sqlite3_create_function(db, "verified_rows", 4, flags, nullptr, nullptr, call<tallyRow>, end<endTally>),
-          sqlite3_create_function(db, "packed_rows", 2, flags, nullptr, nullptr, call<packRow>, end<endPacking>),
-          sqlite3_create_function(db, "copy_database", 3, flags, nullptr, call<copyDatabase>, nullptr, nullptr)})
-      if (status != SQLITE_OK) return status;
-    return SQLITE_OK;
-  }
-
- private:
-  template <void (*function)(sqlite3_context*, sqlite3_value**)>
-  static void call(sqlite3_context* context, int, sqlite3_value** arguments) {
-    sqlite3_api = api_;
-    guarded<function>(context, arguments);
-  }
-
-  template <void (*function)(sqlite3_context*)>
-  static void end(sqlite3_context* context) {
-    sqlite3_api = api_;
-    function(context);
-  }
-
-  static inline std::atomic<const sqlite3_api_routines*> api_;
-};
-
 }  // namespace
 
 std::optional<Batch>& stagedBatch() {
@@ -323,12 +286,18 @@ std::optional<Batch>& stagedBatch() {
 
 extern "C" __attribute__((visibility("default"))) int ostraka_plain_init(sqlite3* db, char**,
                                                                          const sqlite3_api_routines* api) {
-  return Library<false>::load(db, api);
-}
-
-extern "C" __attribute__((visibility("default"))) int ostraka_encrypted_init(sqlite3* db, char**,
-                                                                             const sqlite3_api_routines* api) {
-  return Library<true>::load(db, api);
+  sqlite3_api = api;
+  constexpr int flags = SQLITE_UTF8 | SQLITE_DIRECTONLY;
+  for (const int status :
+       {sqlite3_create_function(db, "write_rows", 2, flags, nullptr, call<writeRows>, nullptr, nullptr),
+        sqlite3_create_function(db, "found_row", 2, flags, nullptr, call<foundRow>, nullptr, nullptr),
+        sqlite3_create_function(db, "staged_through", 1, flags, nullptr, call<stagedThrough>, nullptr, nullptr),
+        sqlite3_create_function(db, "verified_value", 4, flags, nullptr, call<verifiedValue>, nullptr, nullptr),
+        sqlite3_create_function(db, "verified_rows", 4, flags, nullptr, nullptr, call<tallyRow>, endTally),
+        sqlite3_create_function(db, "packed_rows", 2, flags, nullptr, nullptr, call<packRow>, endPacking),
+        sqlite3_create_function(db, "copy_database", 3, flags, nullptr, call<copyDatabase>, nullptr, nullptr)})
+    if (status != SQLITE_OK) return status;
+  return SQLITE_OK;
 }
 
 }  // namespace ostraka

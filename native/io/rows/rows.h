@@ -22,8 +22,7 @@
 //       Copies the database to a new file, on whose connection it first runs the statements. It copies `pages` at a
 //       time, and then calls the caller's function progress().
 //
-// The entry point is ostraka_plain_init or ostraka_encrypted_init, because encrypted files may be opened with a second
-// copy of SQLite.
+// The entry point is ostraka_plain_init.
 //
 // The functions are SQLITE_DIRECTONLY, so a trigger or view in a crafted database file cannot call them.
 #ifndef OSTRAKA_IO_ROWS_H

@@ -66,7 +66,7 @@ export class ControlAudit {
     const isRecorded = when?.(fields) ?? isChange(call);
     if (!isRecorded) return undefined;
 
-    // A command of an earlier version does not introduce itself. Only the daemon's own user can connect.
+    // A program on the socket need not introduce itself. Only the daemon's own user can connect.
     const caller = call.caller ?? { uid: ownCaller().uid, user: ownCaller().user };
     const details: Record<string, unknown> = { path: caller.path, on_host: host };
     for (const name of named) {

@@ -57,7 +57,7 @@ export const stopProgressSchema = v.object({
    * `command` and `reading` mean that a command has opened the pool, for changes or read-only. Format version 1 omits
    * this.
    */
-  opened_for: v.optional(v.picklist(['mount', 'serving', 'command', 'reading'])),
+  opened_for: v.picklist(['mount', 'serving', 'command', 'reading']),
 });
 export type StopProgress = Infer<typeof stopProgressSchema>;
 

@@ -15,7 +15,6 @@ import { endTemporaryLock } from '../../frontend/fuse/mountpoint-lock.js';
 import { cleanStaleMount, isStaleMount, isWaitingMount } from '../../frontend/fuse/stale-mount.js';
 import type { StatusReport } from '../monitoring/api/status-report.js';
 import { SERVED_BACKUP } from '../../pool/process/launch.js';
-import type { DaemonClient } from '../operations.js';
 import { reachDaemon } from '../socket/control-client.js';
 
 const DAEMON_EXIT_MS = 60_000;
@@ -45,26 +44,12 @@ export async function poolStatus(folders: Folders, definition: PoolDefinition): 
   return (await daemonStatus(folders, definition)) ?? offlineStatus(folders, definition);
 }
 
-/**
- * Asks a daemon for the status. One of an older version, which runs until "ostraka restart", lists no problems or
- * warnings.
- */
-export async function requestStatus(client: DaemonClient): Promise<StatusReport> {
-  const report = await client.request({ verb: 'status' });
-  return {
-    ...report,
-    problems: report.problems ?? [],
-    warnings: report.warnings ?? [],
-    encrypted: report.encrypted ?? false,
-  };
-}
-
 /** Returns the daemon's status report, or undefined if no daemon runs. */
 async function daemonStatus(folders: Folders, definition: PoolDefinition): Promise<StatusReport | undefined> {
   const client = await reachDaemon(folders, definition);
   if (client === undefined) return undefined;
   try {
-    return await requestStatus(client);
+    return await client.request({ verb: 'status' });
   } catch (error) {
     // The daemon may have exited between the connection and the request.
     if (!(error instanceof OperatingError) || error.code !== 'ECONNRESET') throw error;
@@ -125,7 +110,7 @@ async function stopServedBackup(folders: Folders, definition: PoolDefinition): P
   const client = await reachDaemon(folders, definition);
   try {
     // Another daemon may have taken its place.
-    if (client === undefined || (await requestStatus(client)).work !== SERVED_BACKUP) return;
+    if (client === undefined || (await client.request({ verb: 'status' })).work !== SERVED_BACKUP) return;
     const stopped = client.request({ verb: 'stop', lazy: true }).then(() => client.ended());
     await resultWithin(OWNER_LIMIT_MS, stopped.catch(crashOnBug));
   } catch (error) {

@@ -7,7 +7,7 @@ import { clusterReportSchema } from '../monitoring/api/cluster-report.js';
 import { consoleSettingsSchema } from '../../pool/config/console-settings.js';
 import { s3SettingsSchema, websiteSettingsSchema } from '../../pool/config/s3-settings.js';
 import { settingsSchema } from '../../pool/config/settings.js';
-import { withSnakeCase, RELEASED_JOB_FIELDS } from '../monitoring/api/json.js';
+import { withSnakeCase } from '../monitoring/api/json.js';
 import { s3ReportSchema, consoleReportSchema, websiteServerReportSchema } from '../monitoring/api/server-report.js';
 import { statusReportSchema } from '../monitoring/api/status-report.js';
 import { withOwnHeap } from '../../pool/process/own-memory.js';
@@ -31,7 +31,7 @@ export const serviceOperations = [
     route: 'each',
     onStore: true,
     answer: statusReportSchema,
-    json: (status) => withSnakeCase(status, RELEASED_JOB_FIELDS),
+    json: withSnakeCase,
     run: (service, _, origin) => service.status(origin),
   }),
   serviceOperation({

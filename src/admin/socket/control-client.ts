@@ -7,6 +7,7 @@ import { within } from '../../base/async/waiting.js';
 import { limitWait, systemClock } from '../../base/async/clock.js';
 import { MessageStream } from '../../base/async/message-stream.js';
 import { asOperatingError, isErrno, OperatingError, orElse } from '../../base/errors.js';
+import { packageRelease } from '../../base/package-root.js';
 import { daemonPaths, ownUid, type Folders, type PoolIdentity } from '../../pool/config/folders.js';
 import { ownCaller, type AuditCaller } from '../monitoring/audit/caller.js';
 import { asFields } from '../monitoring/audit/filter.js';
@@ -17,8 +18,11 @@ import type { ControlRequest, AnswerOf, DaemonClient } from '../operations.js';
 import { joinPayload, splitPayload } from './payload.js';
 import { ignoreAbsent, ignoreOptionalStep } from '../../base/expected-errors.js';
 
-/** A responsive daemon answers `stop-progress` at once, however busy it is. */
+/** A responsive daemon answers an introduction at once, however busy it is. */
 const SIGN_OF_LIFE_MS = 5000;
+
+/** The requests with which a command looks at the daemon of another release, and stops or replaces it. */
+const FOR_ANY_RELEASE: readonly string[] = ['status', 'cluster-report', 'stop', 'stop-progress', 'restart'];
 
 const answerSchema = v.union([v.object({ ok: v.unknown() }), v.object({ error: serialisedErrorSchema })]);
 
@@ -27,6 +31,8 @@ export class ControlClient implements DaemonClient {
   /** The command for which a node relays requests. By default this process introduces itself. */
   caller: AuditCaller | undefined;
   #introduced: AuditCaller | undefined;
+  /** Set if the daemon is of another release than this process. */
+  #otherRelease: OperatingError | undefined;
   readonly #socket: Socket;
   readonly #messages: MessageStream;
   readonly #waiting: { resolve: (ok: unknown) => void; reject: (error: OperatingError) => void }[] = [];
@@ -123,12 +129,25 @@ export class ControlClient implements DaemonClient {
 
   /** Works like `request`, for a request of any operation. */
   forward(request: AnyRequest): Promise<unknown> {
+    if (this.#otherRelease !== undefined && !FOR_ANY_RELEASE.includes(request.verb)) {
+      return Promise.reject(this.#otherRelease);
+    }
     const caller = this.caller ?? { ...ownCaller(), path: this.path };
     if (this.#introduced === undefined || this.#introduced.path !== caller.path) {
       this.#send({ ...caller, verb: 'caller' }).catch(ignoreOptionalStep);
     }
     this.#introduced = caller;
     return this.#send(request);
+  }
+
+  /** Introduces this process. If the daemon is of another release, most later requests fail with the step to take. */
+  async compareReleases(pool: string): Promise<void> {
+    const { release } = asFields(await this.#send({ ...ownCaller(), verb: 'caller' }));
+    const own = await packageRelease();
+    if (release === own) return;
+    const message = `the daemon of pool "${pool}" is of another release than this command, which is ${own}`;
+    const hint = `Switch it to this release: ostraka restart ${pool}`;
+    this.#otherRelease = new OperatingError('EPROTO', message, { hint });
   }
 
   #send(message: object): Promise<unknown> {
@@ -162,7 +181,7 @@ export class ControlClient implements DaemonClient {
 export async function reachDaemon(folders: Folders, pool: PoolIdentity): Promise<ControlClient | undefined> {
   const paths = await daemonPaths(folders, pool);
   const client = await ControlClient.connect(paths.socket);
-  if (client === undefined || (await isResponsive(client))) return client;
+  if (client === undefined || (await isResponsive(client, pool.name))) return client;
   client.close();
   const pidFile = await readFile(paths.pid, 'utf8').catch(orElse('?'));
   const pid = pidFile.trim();
@@ -173,8 +192,8 @@ export async function reachDaemon(folders: Folders, pool: PoolIdentity): Promise
   });
 }
 
-async function isResponsive(client: ControlClient): Promise<boolean> {
+async function isResponsive(client: ControlClient, pool: string): Promise<boolean> {
   // An error counts as a response. If the daemon has exited, the next request finds that out.
-  const answered = client.request({ verb: 'stop-progress' }).then(() => true, orElse(true));
+  const answered = client.compareReleases(pool).then(() => true, orElse(true));
   return (await within(systemClock, SIGN_OF_LIFE_MS, answered, limitWait)) ?? false;
 }

@@ -14,6 +14,7 @@ import { systemClock } from '../../base/async/clock.js';
 import { MessageStream } from '../../base/async/message-stream.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { REQUEST_DEPTH_MAX } from '../../base/limits.js';
+import { packageRelease } from '../../base/package-root.js';
 import { isPlainJson } from '../../base/values/json-shape.js';
 import { ensureFolder } from '../../pool/config/folders.js';
 import { callerSchema, type AuditCaller } from '../monitoring/audit/caller.js';
@@ -47,9 +48,12 @@ export class ControlServer {
   readonly #answering = new Set<Promise<void>>();
   readonly #run: (message: unknown, origin: Origin) => unknown;
   readonly #idle = new ConditionVariable();
+  /** It is read at the start, because an upgrade replaces the file. */
+  readonly #release: string;
 
-  private constructor(path: string, run: (message: unknown, origin: Origin) => unknown) {
+  private constructor(path: string, release: string, run: (message: unknown, origin: Origin) => unknown) {
     this.#path = path;
+    this.#release = release;
     this.#run = run;
     this.#server = this.#newServer();
   }
@@ -77,7 +81,7 @@ export class ControlServer {
         { path, hint: 'Set OSTRAKA_RUN_DIR to a shorter path.' },
       );
     }
-    const control = new ControlServer(path, (message, origin) =>
+    const control = new ControlServer(path, await packageRelease(), (message, origin) =>
       handler({ ...parseRequest(table, message), ...origin }),
     );
     await control.#listen();
@@ -153,7 +157,7 @@ export class ControlServer {
       const caller = v.safeParse(callerSchema, message);
       if (caller.success) {
         peer.caller = caller.output;
-        return { ok: null };
+        return { ok: { release: this.#release } };
       }
       const answer = await this.#run(message, { connection: peer.closed, caller: peer.caller });
       return { ok: answer ?? null };

@@ -342,18 +342,11 @@ export interface NativeIo extends NativeChunks, NativeEntries, NativeMd5, Native
 
 let loaded: NativeIo | undefined;
 
-function load(): NativeIo {
-  const module = loadNative(builtPath('io', 'ostraka_io.node')) as NativeIo & { stayBehind?: () => void };
-  // After an upgrade, a new thread of a daemon of 0.4.0 or earlier runs this code with that daemon's native module.
-  if (module.stayBehind !== undefined) module.restorePriority = module.stayBehind;
-  return module;
-}
-
 /**
  * Returns the native module.
  * @throws OperatingError ENOENT if it was not built
  */
 export function nativeIo(): NativeIo {
-  loaded ??= load();
+  loaded ??= loadNative(builtPath('io', 'ostraka_io.node')) as NativeIo;
   return loaded;
 }

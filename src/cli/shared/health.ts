@@ -1,5 +1,5 @@
 /** Fetches the status of pools, and shows the health that the daemon derived. No command judges health by itself. */
-import { requestStatus, poolStatus } from '../../admin/client/pool-status.js';
+import { poolStatus } from '../../admin/client/pool-status.js';
 import type { DaemonClient } from '../../admin/operations.js';
 import { asOperatingError, isErrno } from '../../base/errors.js';
 import { partitionNames } from '../../pool/config/partition-name.js';
@@ -26,13 +26,13 @@ export function printHealth(output: Output, { health, problems }: HealthSummary)
 
 /** Returns the status of a pool. It does not open a closed one. */
 export async function fetchPoolStatus({ folders, remote }: CommandContext, name: string): Promise<StatusReport> {
-  return remote === undefined ? poolStatus(folders, await readDefinition(folders, name)) : requestStatus(remote(name));
+  return remote === undefined ? poolStatus(folders, await readDefinition(folders, name)) : remote(name).request({ verb: 'status' });
 }
 
 /** Probes the pool's disks and returns its health. It is unknown to a token whose scope lacks `status`. */
 export async function requestHealth(client: DaemonClient): Promise<HealthSummary> {
   try {
-    const { health, problems } = await requestStatus(client);
+    const { health, problems } = await client.request({ verb: 'status' });
     return { health, problems };
   } catch (error) {
     if (!isErrno(error, 'EACCES')) throw error;
@@ -51,7 +51,7 @@ export async function allPools(context: CommandContext, fails: boolean): Promise
   if (remote === undefined) {
     names = await definedPools(folders);
   } else {
-    const served = await requestStatus(remote(undefined));
+    const served = await remote(undefined).request({ verb: 'status' });
     if (served.cluster === undefined) return [served];
     names = partitionNames(served.cluster);
   }

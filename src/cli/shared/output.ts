@@ -94,16 +94,13 @@ export class Output {
     this.#printRendered(this.out.isTTY === true ? lines.map(printable) : lines);
   }
 
-  /**
-   * Prints a JSON document with snake_case field names.
-   * @param kept the camelCase fields that a release printed, which stay beside their twins
-   */
-  json(value: unknown, kept?: ReadonlySet<string>): void {
+  /** Prints a JSON document with snake_case field names. */
+  json(value: unknown): void {
     if (this.#isPart) {
-      this.document = withSnakeCase(value, kept);
+      this.document = withSnakeCase(value);
       return;
     }
-    const text = JSON.stringify(withSnakeCase(value, kept), undefined, 2);
+    const text = JSON.stringify(withSnakeCase(value), undefined, 2);
     this.#write(this.out, `${printableJson(text)}\n`);
   }
 
@@ -140,8 +137,8 @@ export class Output {
   }
 
   /** Prints the command's JSON document if `--json` was given. */
-  result(value: unknown, kept?: ReadonlySet<string>): void {
-    if (this.wantsJson) this.json(value, kept);
+  result(value: unknown): void {
+    if (this.wantsJson) this.json(value);
   }
 
   /** Prints progress. It goes to standard error, so that results can be piped. */

@@ -17,7 +17,6 @@ import type { HealResult } from '../../engine/durability/repair/heal.js';
 import type { RebalanceResult } from '../../engine/durability/repair/rebalance.js';
 import type { CompactResult } from '../../engine/durability/space/compact.js';
 import type { DedupResult } from '../../engine/durability/space/dedup.js';
-import { RELEASED_JOB_FIELDS } from '../../admin/monitoring/api/json.js';
 import { type JobReport, jobReport } from '../../admin/monitoring/api/status-report.js';
 import type { BackupResult, ExportResult } from '../../pool/jobs/index-backup-job.js';
 import type { PoolCheckResult } from '../../pool/jobs/check-job.js';
@@ -189,7 +188,7 @@ export async function controlJob<K extends Kind>(
   if (waits || (follows && isJobActive(answer.job))) answer = await watchJob(output, client, kind);
   if (isJobActive(answer.job)) output.line(`${kind}: ${describeJob(answer.job)}`);
   const more = await print(answer);
-  output.result({ job: jobReport(answer.job), history: answer.history, ...more }, RELEASED_JOB_FIELDS);
+  output.result({ job: jobReport(answer.job), history: answer.history, ...more });
   if (waits) refuseFailed(answer);
 }
 

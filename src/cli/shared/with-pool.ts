@@ -186,8 +186,7 @@ async function join(folders: Folders, pool: PoolDefinition, quiet: boolean | Any
   const client = await reachDaemon(folders, pool);
   if (client === undefined) return undefined;
   try {
-    // A daemon of an earlier version does not report why the pool is open.
-    const { step, opened_for: openedFor = 'mount' } = await client.request({ verb: 'stop-progress' });
+    const { step, opened_for: openedFor } = await client.request({ verb: 'stop-progress' });
     if (step !== 'closing' && (openedFor !== 'reading' || (await isQuiet(quiet)))) {
       return { client, unmounted: !['mount', 'serving'].includes(openedFor) };
     }

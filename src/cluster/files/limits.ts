@@ -1,7 +1,7 @@
 /** The limits of mounts on nodes, with the reasons for their values. */
 import { BLOB_BYTES_MAX, KiB, MiB } from '../../base/limits.js';
 
-/** The reads, and separately the changes, that a mount has in flight. A leader of the last release admits no more. */
+/** The reads, and separately the changes, that a mount has in flight. */
 export const FILE_CALLS_MAX = 32;
 /** All calls in flight on one connection. Those that wait for recalls hold no data, and the kernel bounds them. */
 export const CONNECTION_CALLS_MAX = 4096;

@@ -40,11 +40,11 @@ export interface MountHello {
   /** The mount options of these names, which decide what a snapshot shows. */
   readonly setId: boolean;
   readonly devices: boolean;
-  /** The id of the mount. One of the last release has none. */
-  readonly mount?: number | undefined;
+  /** The id of the mount. */
+  readonly mount: number;
 }
 
-/** What a leader says of a session. One of the last release has none. */
+/** What a leader says of a session. */
 export interface SessionTerms {
   readonly generation: number;
   /** The epoch of the index's last recovery, or 0. */
@@ -78,7 +78,7 @@ export interface SentBatch {
   }[];
 }
 
-/** The calls that change nothing, or that may run twice. A leader of the last release knows them. */
+/** The calls that change nothing, or that may run twice. */
 export interface RepeatableCalls {
   lookup(parent: Ino, name: string, caller: SentCaller): Attributes | undefined;
   getattr(ino: Ino): Attributes;
@@ -123,14 +123,6 @@ export interface ChangingCalls {
   removexattr(ino: Ino, name: string, caller: SentCaller): undefined;
   /** `hasLocks` says whether the mount has any lock on the file afterwards. */
   setLock(request: LockRequest): { readonly isGranted: boolean; readonly hasLocks: boolean };
-}
-
-/** The calls with which a mount of the last release writes into the leader's buffers. */
-export interface BufferedCalls {
-  write(handle: OpenHandle, offset: number, data: Uint8Array, caller: SentCaller): number;
-  flush(handle: OpenHandle): undefined;
-  fsync(handle: OpenHandle): undefined;
-  syncAll(): undefined;
 }
 
 /** The calls that concern a session, or need one. They may run twice. */
@@ -179,7 +171,7 @@ export interface SnapshotCalls {
 }
 
 export interface FileCalls extends RepeatableCalls, ChangingCalls, SessionCalls, BucketCalls, SnapshotCalls {
-  hello(hello: MountHello): { readonly writable: boolean; readonly session?: SessionTerms };
+  hello(hello: MountHello): { readonly session: SessionTerms };
 }
 
 /** What a mount must no longer answer from its cache. */

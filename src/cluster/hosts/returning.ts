@@ -1,5 +1,4 @@
 /** Makes a reinstalled machine the host whose disks it has. */
-import { requestStatus } from '../../admin/client/pool-status.js';
 import { importPool } from '../../admin/offline/import-pool.js';
 import type { DaemonClient } from '../../admin/operations.js';
 import { systemClock } from '../../base/async/clock.js';
@@ -69,7 +68,7 @@ export async function importStore(
 
 /** A witness was on the system disk. The pool creates a new one in its place. */
 async function removeLostWitnesses(store: DaemonClient): Promise<void> {
-  const { disks } = await requestStatus(store);
+  const { disks } = await store.request({ verb: 'status' });
   for (const { role, present, number } of disks) {
     if (role !== 'witness' || present) continue;
     await store.request({ verb: 'disk-remove', disk: String(number), force: false });

@@ -1,5 +1,4 @@
 /** Follows the status of a host's store. A healthy one is asked for that only after a change, because it is costly. */
-import { requestStatus } from '../../admin/client/pool-status.js';
 import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
 import type { DaemonClient } from '../../admin/operations.js';
 import { systemClock } from '../../base/async/clock.js';
@@ -41,6 +40,6 @@ export class HostStoreWatch {
     const last = this.#good;
     const { stamp } = await client.request({ verb: 'status-stamp' });
     if (stamp !== null && stamp === last?.stamp && atMs - last.atMs < USAGE_REPORT_MS) return last;
-    return { status: await requestStatus(client), stamp, atMs };
+    return { status: await client.request({ verb: 'status' }), stamp, atMs };
   }
 }

@@ -33,7 +33,6 @@ import {
 import { HistoryCompactor } from './history-compactor.js';
 import type { CheckpointRun } from './layout.js';
 import {
-  CHECKPOINT_INTERVAL_FACTOR,
   CHECKPOINT_INTERVAL_MS,
   CHECKPOINT_LOG_BYTES_MIN,
   CHECKPOINT_POLL_MS,
@@ -58,8 +57,6 @@ export interface CheckpointerOptions extends CheckpointStoresOptions, Pick<Catch
   readonly logEtcd?: KeyValueStore | undefined;
   /** The most runs in one merge. The default is MERGE_RUNS. */
   readonly mergeRuns?: number | undefined;
-  /** Resolves with true if every node of the cluster can read increments. */
-  readonly nodesReadIncrements: () => Promise<boolean>;
 }
 
 /** The options of a full run, which is a copy of the whole index. */
@@ -220,13 +217,8 @@ export class Checkpointer {
     return this.#needsFullRun || this.#checkpoint.runs.length >= RUNS_MAX || !isCheckpointComplete(this.#checkpoint);
   }
 
-  /**
-   * Without increments, this rule lets checkpoints write about as much as the log does, until the log's limit forces
-   * more.
-   */
   get #dueBytes(): number {
-    const runBytes = this.#mayIncrement ? 0 : (this.#checkpoint.runs[0]?.bytes ?? 0);
-    return Math.min(this.#options.logBytesMax() / 4, Math.max(CHECKPOINT_LOG_BYTES_MIN, runBytes));
+    return Math.min(this.#options.logBytesMax() / 4, CHECKPOINT_LOG_BYTES_MIN);
   }
 
   #isDue(): boolean {
@@ -235,16 +227,11 @@ export class Checkpointer {
     if (last === undefined || this.#isFullRunDue || this.#takes.failure !== undefined) return true;
     if (this.#appender.point.position === last.point.position) return false;
     if (this.#appender.logBytes - last.logBytes >= this.#dueBytes || this.#keptBytes > logBytesMax() / 2) return true;
-    if (this.#mayIncrement) {
-      return clock.monotonicMs() - this.#takenMs >= INCREMENT_INTERVAL_MS - CHECKPOINT_POLL_MS / 2;
-    }
-    // The clock may have been set back, or differ from that of the last leader.
-    const ageMs = Math.abs(clock.now().seconds - last.seconds) * 1000;
-    return ageMs >= Math.max(CHECKPOINT_INTERVAL_MS, CHECKPOINT_INTERVAL_FACTOR * last.durationMs);
+    return clock.monotonicMs() - this.#takenMs >= INCREMENT_INTERVAL_MS - CHECKPOINT_POLL_MS / 2;
   }
 
   async #enableIncrements(): Promise<void> {
-    if (this.#mayIncrement || this.recordFeature === undefined || !(await this.#options.nodesReadIncrements())) return;
+    if (this.#mayIncrement || this.recordFeature === undefined) return;
     await this.recordFeature();
     this.#mayIncrement = true;
   }

@@ -83,8 +83,6 @@ export const CHECKPOINT_LOG_BYTES_MIN = 4 * MiB;
  * runs.
  */
 export const CHECKPOINT_INTERVAL_MS = 60_000;
-/** Full runs are at least this many times their duration apart, so that a large index does not keep its leader busy. */
-export const CHECKPOINT_INTERVAL_FACTOR = 20;
 /** How often a leader tests whether a checkpoint is due. */
 export const CHECKPOINT_POLL_MS = 1000;
 /** The pause after a failed or incomplete checkpoint. It doubles with each one in a row. */

@@ -38,7 +38,8 @@ import { FILES_SERVICE } from '../files/protocol.js';
 import { listenForPeers } from '../peers/peer-listener.js';
 import { Peers } from '../peers/peers.js';
 import { heartbeatMs, watchForDeadLeaders } from '../registry/dead-leaders.js';
-import { NODE_FEATURES, rememberFeatures } from '../registry/node-features.js';
+import { OPTIONAL_FEATURES } from '../../data/disk/identity/features.js';
+import { rememberFeatures } from '../registry/node-features.js';
 import type { AliveRecord } from '../registry/records.js';
 import { listPartitions } from '../registry/registry.js';
 import { ReplicaPlacer } from '../registry/replica-placer.js';
@@ -351,7 +352,7 @@ export class ClusterNode {
     const record: AliveRecord = {
       pid: process.pid,
       version,
-      features: [...NODE_FEATURES],
+      features: [...OPTIONAL_FEATURES],
       endpoint: this.endpoint ?? null,
       upToDate: this.#partitionsWhere((role) => role.upToDate),
       replicas: this.#partitionsWhere((role) => role.hasReplica),

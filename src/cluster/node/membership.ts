@@ -14,7 +14,7 @@ import { findRegistry, listPartitions, readRegistry } from '../registry/registry
 import type { ClusterSettings } from '../../pool/config/cluster-settings.js';
 import { poolPaths, type Folders } from '../../pool/config/folders.js';
 import { checkPoolName, definedPools, definitionPath, findDefinition } from '../../pool/config/pool-definition.js';
-import { NODE_FEATURES } from '../registry/node-features.js';
+import { OPTIONAL_FEATURES } from '../../data/disk/identity/features.js';
 import { tryStores } from '../../pool/members/store-disks.js';
 import { checkEtcdVersion, tryEtcd } from './growth/etcd-trial.js';
 import { abandonPartition, type ClusterEncryption, createPartition } from './partition/create-partition.js';
@@ -93,7 +93,7 @@ export async function joinCluster(folders: Folders, kv: KeyValueStore, wanted: N
     }
 
     const id = earlier?.id ?? newUuid(systemRandom);
-    await registerNode(kv, name, { id, ...address, features: [...NODE_FEATURES] });
+    await registerNode(kv, name, { id, ...address, features: [...OPTIONAL_FEATURES] });
     const settings = { name: cluster, partition: 0, etcd, node: { name, id, listen } };
     for (const partition of listPartitions(config)) await updateDefinition(folders, kv, settings, partition);
   });

@@ -102,8 +102,6 @@ const MOUNT_OPERATIONS = new OperationTable<OperationOn<NodeMount>>([
 ]);
 
 export class NodeMount {
-  /** Why the mount refused changes when it was made, unless the operator asked for that. */
-  readOnlyReason: string | undefined;
   /** What the operator should know about the start. */
   readonly notices: string[] = [];
   readonly #options: NodeMountOptions;
@@ -199,13 +197,13 @@ export class NodeMount {
       const socket = await peers.connect(cluster.partition, FILES_SERVICE);
       socket.destroy();
     });
-    const isWritable = await this.#retryIfUnattended(() => namespace.isWritable());
-    if (!isWritable && !readOnly) {
-      const leader = view.leaderOf(cluster.partition)?.name ?? '?';
-      this.readOnlyReason = `node "${leader}" leads it, and runs an earlier release; upgrade that node`;
-    }
+    const { session } = await this.#retryIfUnattended(() => namespace.partitions.root.link.connection());
 
-    if (memory !== undefined) await this.#startJournal(namespace, memory.journalFolder);
+    if (memory !== undefined) {
+      const keys = session.journalKey && new PoolKeys(session.journalKey);
+      const cipher = createCipher('mount-journal', { keys, random: systemRandom });
+      namespace.partitions.inodes.journal.place = { folder: memory.journalFolder, cipher };
+    }
     if (record.isInherited) await takeover.restoreWrites();
 
     beforeMount();
@@ -282,14 +280,6 @@ export class NodeMount {
       mountLost?.();
     }
     return { memory: await open(false) };
-  }
-
-  /** An encrypted cluster has no journal without the key, which a leader of the last release does not send. */
-  async #startJournal({ partitions }: RemoteNamespace, folder: string): Promise<void> {
-    const { session } = await this.#retryIfUnattended(() => partitions.root.link.connection());
-    if (session === undefined && this.#options.isEncrypted) return;
-    const keys = session?.journalKey && new PoolKeys(session.journalKey);
-    partitions.inodes.journal.place = { folder, cipher: createCipher('mount-journal', { keys, random: systemRandom }) };
   }
 
   #peersOf(view: WatchedCluster, membership: MountMembership): Peers {

@@ -9,11 +9,10 @@ import type { DiskAnswer } from '../../admin/disks/operations.js';
 import type { ControlClient } from '../../admin/socket/control-client.js';
 import { OperatingError, refuse } from '../../base/errors.js';
 import { siblingAddress } from '../../pool/config/partition-name.js';
-import { checkNodesKnow } from '../registry/node-features.js';
 import { listPartitions } from '../registry/registry.js';
 import type { WatchedCluster } from '../registry/watch-cluster.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
-import { normaliseStoreAddress, parseStoreAddress, storesOverlap } from '../../data/disk/s3/address.js';
+import { normaliseStoreAddress, storesOverlap } from '../../data/disk/s3/address.js';
 import type { DiskReport } from '../../admin/monitoring/api/status-report.js';
 import { notAStore } from '../../pool/members/store-disks.js';
 import { partitionAddress } from './partition/create-partition.js';
@@ -51,10 +50,6 @@ export async function changeStores(
   const { partitions } = view;
   if (typeof request.directory === 'string' && !isStoreAddress(request.directory)) throw notAStore(request.directory);
   const added = typeof request.directory === 'string' ? normaliseStoreAddress(request.directory) : undefined;
-  // A release without this feature does not know the option either, and would reject the list of stores.
-  if (added !== undefined && parseStoreAddress(added).timeoutMs !== undefined) {
-    checkNodesKnow(view.registry, 'incremental-checkpoints', 'the option "timeout" of a store');
-  }
   const old = typeof request.disk === 'string' ? findStore(await storesOf(ask, named), request.disk) : undefined;
   const apply = (partition: number, disk: DiskReport | undefined): Promise<unknown> =>
     ask(partition, (leader) => {

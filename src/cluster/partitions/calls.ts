@@ -9,7 +9,6 @@ import { Semaphore } from '../../base/async/semaphore.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { ObjectError } from '../../engine/namespace/api/object-store.js';
 import { Hold, unreachable } from '../peers/hold.js';
-import { CompatibleStream } from '../peers/older-framing.js';
 import type { Peers } from '../peers/peers.js';
 import { listenLocally } from '../peers/wire.js';
 import { CALL_RESENDS_MAX, CALLS_MAX, IDLE_CALL_MS, IDLE_CALLS_MAX, MESSAGE_BYTES_MAX } from './limits.js';
@@ -59,7 +58,7 @@ export async function serveCalls<M extends Methods<M>>(
     }
   };
   const serve = async (socket: Socket): Promise<void> => {
-    const messages = new CompatibleStream(socket, MESSAGE_BYTES_MAX, 4);
+    const messages = messagesOf(socket);
     for (;;) {
       const { call, payload } = await messages.read();
       const answered = answer(deserialize(payload) as Parameters<typeof answer>[0]);

@@ -4,33 +4,17 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { refuse } from '../../base/errors.js';
-import { OPTIONAL_FEATURES, type OptionalFeature } from '../../data/disk/identity/features.js';
+import type { OptionalFeature } from '../../data/disk/identity/features.js';
 import type { KeyValueStore } from '../api/key-value.js';
 import { NODES_PREFIX } from '../api/keys.js';
 import { REJOIN_SECONDS } from '../limits.js';
 import { decodeRegistryRecord, encodeRegistryRecord, nodeSchema } from './records.js';
 import type { ClusterRegistry } from './registry.js';
 
-/** A node announces this if its leaders wait for the leases that their predecessors have given to mounts. */
-export const LEASES_FEATURE = 'mount-leases';
-
-/** What a node announces: the format features, its respect for leases, and four words that release 0.5.0 expects. */
-export const NODE_FEATURES = [
-  ...OPTIONAL_FEATURES,
-  LEASES_FEATURE,
-  'minio-compat',
-  'whole-cluster',
-  'host-addresses',
-  'fan-out',
-] as const;
-
-/** Release 0.2.0 has these features, but does not announce them. */
-const UNANNOUNCED: readonly string[] = ['s3', 'snapshots', 'versions', 'locks', 'compression', 'classes'];
-
 /** Returns the nodes that lack a feature. A stopped node counts with the release that it last ran. */
-export function nodesWithout({ nodes, alive }: ClusterRegistry, feature: (typeof NODE_FEATURES)[number]): string[] {
+export function nodesWithout({ nodes, alive }: ClusterRegistry, feature: OptionalFeature): string[] {
   return [...new Map<string, { features?: string[] | undefined }>([...nodes, ...alive])]
-    .filter(([, { features = UNANNOUNCED }]) => !features.includes(feature))
+    .filter(([, { features = [] }]) => !features.includes(feature))
     .map(([name]) => name);
 }
 
@@ -45,19 +29,14 @@ export function allNodesKnow(registry: ClusterRegistry, feature: OptionalFeature
 
 /**
  * Checks that every node knows a format feature.
- * @param what names the feature in the message
  * @throws OperatingError EBUSY, naming the nodes that lack the feature
  */
-export function checkNodesKnow(
-  registry: ClusterRegistry,
-  feature: OptionalFeature,
-  what = `the feature "${feature}"`,
-): void {
+export function checkNodesKnow(registry: ClusterRegistry, feature: OptionalFeature): void {
   const names = nodesWithout(registry, feature).map((name) => (registry.alive.has(name) ? name : `${name} (stopped)`));
   if (names.length > 0) {
     refuse(
       'EBUSY',
-      `these nodes have an earlier release, which cannot use ${what}: ${names.join(', ')}`,
+      `these nodes have an earlier release, which cannot use the feature "${feature}": ${names.join(', ')}`,
       `Upgrade and start them, or remove them with "ostraka cluster leave ${registry.config.name} --node NAME".`,
     );
   }

@@ -140,8 +140,8 @@ export class LiveSettings implements NamespaceSettings {
 /** One setting as the operator sees it. */
 export interface SettingKey {
   readonly key: string;
-  /** The name in earlier releases. The index stores the setting under it, and JSON output has both names. */
-  readonly alias?: string;
+  /** The name of its row in the index, if that is not `key`. */
+  readonly row?: string;
   readonly field: keyof EffectiveSettings;
   readonly summary: string;
   readonly values: string;
@@ -215,7 +215,7 @@ export const settingKeys: readonly SettingKey[] = [
   },
   {
     key: 'index-backup-interval',
-    alias: 'snapshot-interval',
+    row: 'snapshot-interval',
     field: 'snapshotIntervalMs',
     summary: 'how often an index backup is written to the disks, if the index has changed',
     values: 'a time from 10min to 365d, such as 30m, 6h or 1w',
@@ -228,7 +228,7 @@ export const settingKeys: readonly SettingKey[] = [
   },
   {
     key: 'index-backup-keep',
-    alias: 'snapshot-keep',
+    row: 'snapshot-keep',
     field: 'snapshotKeep',
     summary: 'how many index backups each disk keeps',
     values: 'a number from 1 to 1000',
@@ -324,11 +324,9 @@ export const settingKeys: readonly SettingKey[] = [
   },
 ];
 
-/** Returns the settings as text, under each name that can be typed. */
+/** Returns the settings as text, by their names. */
 export function settingsByName(keys: readonly SettingKey[], settings: EffectiveSettings): Record<string, string> {
-  return Object.fromEntries(
-    keys.flatMap((key) => [key.key, key.alias ?? key.key].map((name) => [name, key.format(settings)])),
-  );
+  return Object.fromEntries(keys.map((key) => [key.key, key.format(settings)]));
 }
 
 /**
@@ -336,7 +334,7 @@ export function settingsByName(keys: readonly SettingKey[], settings: EffectiveS
  * @throws OperatingError EINVAL with a list of the valid names
  */
 export function findSetting(name: string): SettingKey {
-  const found = settingKeys.find((key) => key.key === name || key.alias === name);
+  const found = settingKeys.find((key) => key.key === name);
   if (found === undefined) {
     throw new OperatingError('EINVAL', `there is no setting "${name}"`, {
       hint: `Settings are ${settingKeys.map((key) => key.key).join(', ')}.`,

@@ -3,8 +3,7 @@
  * kernel queues new connections meanwhile instead of refusing them. Each has a name that says which server had it, and
  * at which address.
  */
-import { closeSync, existsSync } from 'node:fs';
-import { join } from 'node:path';
+import { closeSync } from 'node:fs';
 import * as v from 'valibot';
 import { nativeIo } from '../../base/native/native-io.js';
 
@@ -15,15 +14,6 @@ const listSchema = v.pipe(
   v.parseJson(),
   v.array(v.tuple([v.string(), v.pipe(v.number(), v.integer(), v.minValue(3), v.maxValue(2 ** 30))])),
 );
-
-/**
- * Returns true if the daemon that a command starts takes sockets over. One of release 0.2.0 does not, and would
- * keep an inherited socket open without ever accepting from it. The daemons of releases look for the same file, so
- * native/released-paths.sh keeps an empty one in this place.
- */
-export function takesListeners(command: readonly string[]): boolean {
-  return existsSync(join(command.at(-1) ?? '', '../../process/kept-listeners.js'));
-}
 
 export class KeptListeners {
   readonly #descriptors = new Map<string, number>();

@@ -31,7 +31,7 @@ import { decodeInode, encodeInode, type InodeRow } from '../../metadata/index/sc
 import type { LogPoint } from '../../metadata/quorum/api/state-machine.js';
 import type { Folders, PoolIdentity } from '../config/folders.js';
 import { adoptSharedPath, sharedPath } from '../config/shared-files.js';
-import { takesListeners, type KeptListeners } from './kept-listeners.js';
+import type { KeptListeners } from './kept-listeners.js';
 import { createKeyDescriptor, KEY_DESCRIPTOR } from './key-descriptor.js';
 import { ignoreOptionalStep } from '../../base/expected-errors.js';
 
@@ -105,7 +105,6 @@ export function execNextDaemon(
   command: readonly string[],
 ): OperatingError {
   const { connection, stop, keys, listeners } = next;
-  if (!takesListeners(command)) listeners?.closeAll();
   process.chdir('/');
   const [program = ''] = command;
   const words = [...command, ...process.argv.slice(2)];

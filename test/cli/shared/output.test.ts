@@ -10,7 +10,6 @@ import { barLine, type ProgressBarState } from '../../../src/cli/shared/progress
 import { resolveUserFolders } from '../../../src/pool/config/folders.js';
 import { journalLine } from '../../../src/pool/process/logger.js';
 import { nativeError } from '../../../src/data/disk/device/native-error.js';
-import { RELEASED_JOB_FIELDS } from '../../../src/admin/monitoring/api/json.js';
 
 const NAME = 'a\x1b[8m\x1b[31m\x1b]0;t\x07\nFORGED\r\x7f\x9b\u202e\u2028é';
 const SHOWN = 'a\\x1b[8m\\x1b[31m\\x1b]0;t\\x07\\nFORGED\\x0d\\x7f\\xc2\\x9b\\xe2\\x80\\xae\\xe2\\x80\\xa8é';
@@ -101,11 +100,6 @@ t.test('JSON', async (t) => {
     history: [{ started_at: 1, result: { bad_records: 2, wrong_shards: 3 } }],
     'commit-interval': '1s',
   });
-  t.strictSame(
-    JSON.parse(printed((output) => output.json(run.history, RELEASED_JOB_FIELDS))),
-    [{ started_at: 1, startedAt: 1, result: { bad_records: 2, badRecords: 2, wrong_shards: 3 } }],
-    'only released names stay',
-  );
   const verb = (output: Output): void => {
     output.line('text');
     output.table(['A'], [['b']]);

@@ -19,7 +19,6 @@ export function openFileServer(namespace: PoolNamespace, options: Partial<FileSe
     describe: nothing,
     layouts: { partition: 0, find: nothing },
     confirm: nothing,
-    mayLease: () => true,
     clock: systemClock,
     random: systemRandom,
     log: () => undefined,

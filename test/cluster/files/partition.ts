@@ -98,7 +98,6 @@ export class TestMount {
 export class Partition {
   readonly clock = new ManualClock();
   confirm: () => Promise<void> = () => Promise.resolve();
-  mayLease = true;
   pool!: Pool;
   readonly #mounts: TestMount[] = [];
   #server: FileServer | undefined;
@@ -129,11 +128,11 @@ export class Partition {
     return mount;
   }
 
-  /** Resolves with a mount that has a lease, if the leader grants one. */
+  /** Resolves with a mount that has a lease. */
   async mount(options: Partial<PartitionsOptions> = {}): Promise<TestMount> {
     const mount = this.unconnectedMount(options);
-    await mount.namespace.isWritable();
-    while (this.mayLease && !mount.isLeased) await systemClock.sleep(1);
+    await mount.namespace.partitions.root.link.connection();
+    while (!mount.isLeased) await systemClock.sleep(1);
     return mount;
   }
 
@@ -179,7 +178,7 @@ export class Partition {
     const earlier = this.#epoch === 0 ? {} : { storage: this.pool.storage, entries: this.#entries };
     this.#epoch++;
     this.pool = await openPool(this.t, { ...earlier, epoch: this.#epoch });
-    const options = { clock, confirm: () => this.confirm(), mayLease: () => this.mayLease };
+    const options = { clock, confirm: () => this.confirm() };
     this.#server = await leadLocally(this.pool.namespace, this.path, options);
   }
 }

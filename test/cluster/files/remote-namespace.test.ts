@@ -6,6 +6,7 @@ import { must } from '../../../src/base/assert.js';
 import { MessageStream } from '../../../src/base/async/message-stream.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import { KiB, MiB } from '../../../src/base/limits.js';
+import { MountSessions } from '../../../src/cluster/files/leader/sessions.js';
 import { CallChannel } from '../../../src/cluster/files/call-channel.js';
 import { BATCH_MS, SESSION_MS } from '../../../src/cluster/files/limits.js';
 import { connectLocally } from '../../../src/cluster/peers/wire.js';
@@ -203,8 +204,8 @@ void t.test('I8: a failed batch is reported, and the file keeps its old content'
 
 void t.test('without a lease, nothing is answered before the leadership is confirmed', async (t) => {
   const partition = await Partition.create(t);
-  partition.mayLease = false;
-  const mount = await partition.mount();
+  t.capture(MountSessions.prototype, 'isDurable', () => Promise.resolve(false));
+  const mount = partition.unconnectedMount({});
   const file = await mount.create('file');
   await mount.namespace.lookup(ROOT, 'file');
   await mount.write(file, 0, 'data');
@@ -218,25 +219,13 @@ void t.test('without a lease, nothing is answered before the leadership is confi
   t.same(await partition.pass(Promise.all(calls.map(codeOf))), ['EIO', 'EIO', 'EIO', 'EIO']);
 });
 
-void t.test("a mount of the last release writes on the leader's node, and its changes are recalled", async (t) => {
+void t.test('a mount of another release is told to mount again', async (t) => {
   const partition = await Partition.create(t);
-  const mount = await partition.mount();
-  const older = async (node: string): Promise<CallChannel> => {
-    const socket = await connectLocally(partition.path);
-    t.teardown(() => socket.destroy());
-    const channel = new CallChannel(socket, new MessageStream(socket, MiB), 'mount', () => undefined);
-    await channel.call('hello', [{ version: 1, node, readOnly: false, setId: false, devices: false }]);
-    return channel;
-  };
-  const create = [1, ROOT, 'file', 0o644, O_RDWR, root];
-  t.match(await (await older('b')).call('create', create), { code: 'EROFS' });
-  t.notOk(await mount.namespace.lookup(ROOT, 'file'));
-  const local = await older('a');
-  await local.call('create', create);
-  t.match(await mount.namespace.lookup(ROOT, 'file'), { size: 0 });
-  await local.call('write', [1, 0, Buffer.from('data'), root]);
-  await local.call('flush', [1]);
-  t.match(await mount.namespace.lookup(ROOT, 'file'), { size: 4 });
+  const socket = await connectLocally(partition.path);
+  t.teardown(() => socket.destroy());
+  const channel = new CallChannel(socket, new MessageStream(socket, MiB), 'mount', () => undefined);
+  const withoutId = { version: 1, node: 'a', readOnly: false, setId: false, devices: false };
+  t.match(await channel.call('hello', [withoutId]), { code: 'EPROTO', message: /mount again/ });
 });
 
 void t.test('the leader closes a connection that sends no calls', async (t) => {

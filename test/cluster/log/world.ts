@@ -98,7 +98,6 @@ export class World {
   /** For each epoch, the last position whose file data was synced. */
   readonly #synced = new Map<number, number>();
   /** From this time on, all nodes read increments. */
-  readonly #upgradeMs: number;
   #violation: Error | undefined;
   #writing = true;
   /** Set once etcd has been restored. `mayLead` is false if every new leader has the evidence of that. */
@@ -108,7 +107,6 @@ export class World {
     const random = seededRandom(seed);
     this.#random = random;
     this.#keys = seed % 2 === 0 ? new PoolKeys(random.bytes(32)) : undefined;
-    this.#upgradeMs = (seed % 3) * 20_000;
     const members = [1, 2, 3].map((number): PoolMember => ({
       number,
       id: newUuid(random),
@@ -260,7 +258,6 @@ export class World {
       partition: 0,
     });
     this.#require(isCheckpointComplete(checkpoint), 'the runs of the checkpoint have a gap');
-    this.#require(this.#time.nowMs >= this.#upgradeMs || !checkpoint.incremental, 'an increment precedes the upgrade');
     for (const { name, stores, level } of keptCheckpointRuns(checkpoint)) {
       this.counts.mergeLevels = Math.max(this.counts.mergeLevels, level);
       for (const address of stores) {
@@ -443,7 +440,6 @@ export class World {
         marks,
         connect: marks.connect,
         mergeRuns: 3,
-        nodesReadIncrements: async () => this.#time.nowMs >= this.#upgradeMs,
         disks: { membership: this.#membership, disk: () => disk },
       },
     );

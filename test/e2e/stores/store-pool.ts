@@ -98,7 +98,7 @@ export async function checkLife(t: Test, store: TestStore): Promise<void> {
     [['a', false], [null, true], ['b', false], ['d', false]], // prettier-ignore
   );
 
-  await rig.run('index snapshot');
+  await rig.run('index backup');
   await pool.unmount();
   for (const folder of ['config', 'state']) await rm(join(pool.root, folder), { recursive: true });
   await pool.ostraka(['import', '--disk', ...[0, 3, 4].map((index) => rig.address(index))]);

@@ -12,12 +12,10 @@ import { Writer } from '../../support/cluster/writer.js';
 import { TestPool, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { bySoak } from '../../support/tier.js';
-import { release020, upgradeAllNodes } from '../operations/release.js';
 
 const LIMIT_MS = 200_000;
 const POWER_CUTS = bySoak(2, 3);
 const options = { skip: lacksEtcd(), timeout: 2_400_000 };
-const released = await release020(t);
 
 async function replicasOn({ folder }: LoopbackNode): Promise<number> {
   return (await readdir(join(folder, 'state'), { recursive: true })).filter((name) => name.endsWith('.sqlite')).length;
@@ -103,21 +101,3 @@ t.test('a leader keeps its replica through power cuts under load', { ...options 
   t.match(await node.json('check', CLUSTER), { metadata: { damaged: 0 } });
   await node.ostraka(['stop', CLUSTER]);
 });
-
-t.test(
-  'a cluster of release 0.2.0 sheds its extra replicas after an upgrade',
-  { ...options, skip: options.skip || released.skip },
-  async (t) => {
-    const { nodes } = await loopbackCluster(t, 4, ['--partitions', '2'], {}, released.program);
-    const last = must(nodes[3], 'there are four');
-    const writer = await Writer.create(t, last, ['photos', 'videos']);
-    await writer.during(() => writer.progress(20));
-    await upgradeAllNodes(nodes);
-    await settled(nodes);
-    t.same((await Promise.all(nodes.map(replicasOn))).sort(), [1, 1, 2, 2]);
-    await last.ostraka(['cluster', 'partition', 'add', CLUSTER]);
-    await settled(nodes);
-    await writer.addBucket('music');
-    t.same(await writer.missingOn(last), []);
-  },
-);

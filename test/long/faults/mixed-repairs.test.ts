@@ -98,7 +98,7 @@ await t.test('heal, drain, scrub, recover and import', async (t) => {
 
   await step('scrub and check find nothing', async (t) => {
     t.match(await pool.json(['scrub', name, '--watch']), {
-      job: { state: 'done', result: { badRecords: 0, missingRecords: 0 } },
+      job: { state: 'done', result: { bad_records: 0, missing_records: 0 } },
     });
     t.same(await mixed.check(), []);
   });

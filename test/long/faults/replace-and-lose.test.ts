@@ -57,7 +57,7 @@ async function replaceAndLose(t: Test, isMixed: boolean): Promise<void> {
   const { job } = (await pool.json(['scrub', pool.name, '--watch'])) as {
     job: { state: string; result: Record<string, number> };
   };
-  t.match(job, { state: 'done', result: { disks: 6, badRecords: 0, missingRecords: 0, compared_blobs: 0 } });
+  t.match(job, { state: 'done', result: { disks: 6, bad_records: 0, missing_records: 0, compared_blobs: 0 } });
   t.ok((job.result.bytes ?? 0) > 1.5 * largeBytes, 'the scrub read data and parity');
   await until(
     'all voters follow',

@@ -29,11 +29,7 @@ t.test(
       await load.progress([client], 2);
       cluster.variables.delete(host);
       const both = { partitions: { length: 2 }, failed: { length: 0 } };
-      t.match(
-        await cluster.json(`snapshot create big before-${host}`, host),
-        both,
-        'the new command, with the old node',
-      );
+      t.match((await cluster.run(host, `snapshot create big before-${host}`, true)).stderr, /another release/);
       await cluster.run(host, 'cluster stop big');
       await cluster.start(host);
       await cluster.healthy();

@@ -28,8 +28,7 @@ cp /bin/bash "$mount/copy"
 ostraka console enable "$pool" --listen 0 >&2
 ostraka scrub "$pool" --watch >&2
 ostraka unmount "$pool" >&2
-# The units of earlier releases name this file.
-node lib/node_modules/ostraka/dist/src/cli/main.js mount "$pool" "$mount" >&2
+ostraka mount "$pool" "$mount" >&2
 cmp /bin/bash "$mount/copy"
 head -n 1 "$mount/.ostraka/health"
 ostraka unmount "$pool" >&2

@@ -1,6 +1,6 @@
 /**
- * Sets up a file server with the package of release 0.4.0, and upgrades it while programs write through the mount and
- * over S3. OSTRAKA_RELEASE_0_4 can name a directory with a build of the release.
+ * Sets up a file server with the package of the previous release, and upgrades it while programs write through the mount
+ * and over S3.
  */
 import { randomBytes } from 'node:crypto';
 import { copyFile, mkdir, open, readFile, writeFile } from 'node:fs/promises';
@@ -11,7 +11,7 @@ import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
 import { packageRoot } from '../../../src/base/package-root.js';
 import { exists, sleep } from '../../support/pool.js';
 import { run } from '../../support/run.js';
-import { releasedProgram } from '../operations/release.js';
+import { previousRelease } from '../operations/release.js';
 import { openOverview } from './console.js';
 import { skip as lacksMachine } from './isolation.js';
 import { eventually, Server } from './server.js';
@@ -81,10 +81,10 @@ async function copyNode(prefix: string): Promise<string> {
 
 const { skip, program } =
   lacksMachine === false
-    ? await releasedProgram(t, 'bf91a231', process.env.OSTRAKA_RELEASE_0_4)
+    ? await previousRelease(t)
     : { skip: lacksMachine, program: '' };
 
-t.test('the package of 0.4.0 is upgraded under load', { skip }, async (t) => {
+t.test('the package of 0.6.0 is upgraded under load', { skip }, async (t) => {
   const release = join(program, '../../../..');
   if (!(await exists(join(release, 'dist/web')))) await run('sh', [join(release, 'src/web/build.sh')]);
   const server = await Server.create(t);
@@ -96,7 +96,7 @@ t.test('the package of 0.4.0 is upgraded under load', { skip }, async (t) => {
     server.boot(),
   ]);
   await server.shell(`apt-get install -y ${released}`);
-  t.match(await server.shell('ostraka --version'), /^0\.4\.0/);
+  t.match(await server.shell('ostraka --version'), /^0\.6\.0/);
   await server.setUp();
   await server.shell('cp /usr/bin/perl /srv/nas/old; mkdir /srv/nas/files; ostraka backup run nas daily');
   const s3 = await enableS3(t, server);
@@ -139,12 +139,7 @@ t.test('the package of 0.4.0 is upgraded under load', { skip }, async (t) => {
     ostraka check nas --data
     ostraka alert test nas`);
   await eventually('the alert arrives', async () => mails.length > mailsBefore);
-  const faults = await server.faults();
-  t.match(
-    faults,
-    { length: 1, 0: /cannot be locked \(EPERM\).*ostraka systemd install/ },
-    'the unit lacks a capability',
-  );
+  t.same(await server.faults(), []);
   await server.shell('ostraka systemd install nas /srv/nas; systemctl stop ostraka@nas');
   t.match(await server.shell('touch /srv/nas/stray 2>&1 || true'), 'Operation not permitted');
 });

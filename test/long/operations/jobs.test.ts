@@ -58,7 +58,7 @@ t.test('rot on two disks is found by count, and healed, on a pool that is not mo
   const { job } = await json(pool, 'scrub');
   t.match(job, {
     state: 'done',
-    result: { badRecords: flipped, missingRecords: 0, repairedRecords: flipped, skippedDisks: [] },
+    result: { bad_records: flipped, missing_records: 0, repaired_records: flipped, skipped_disks: [] },
   });
   t.equal(
     (await readdir(join(pool.disks[1] ?? '', 'damaged'))).length > 0,
@@ -67,7 +67,7 @@ t.test('rot on two disks is found by count, and healed, on a pool that is not mo
   );
   const again = await json(pool, 'scrub');
   t.match(again, {
-    job: { state: 'done', result: { badRecords: 0, missingRecords: 0 } },
+    job: { state: 'done', result: { bad_records: 0, missing_records: 0 } },
     history: [{ outcome: 'done' }, { outcome: 'done' }],
   });
   t.match(await json(pool, 'heal'), { job: { state: 'done', result: { whole: true } } });
@@ -98,7 +98,7 @@ t.test('a scrub goes on after kill -9, where it was', async (t) => {
   t.match((await pool.ostraka(['status', pool.name])).stdout, /scrub {2}paused.*high priority/);
   await pool.ostraka(['scrub', pool.name, '--rate', '0', '--watch'], { limitMs: 60_000 });
   const done = await status();
-  t.match(done, { job: { state: 'done', result: { badRecords: 0, missingRecords: 0, disks: 6 } } });
+  t.match(done, { job: { state: 'done', result: { bad_records: 0, missing_records: 0, disks: 6 } } });
   t.equal(done.history.length, 1, 'one run all the time');
 });
 

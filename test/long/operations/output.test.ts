@@ -12,18 +12,17 @@ import type { StatusReport } from '../../../src/admin/monitoring/api/status-repo
 import { mainProgram, TestPool } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { randomFile } from '../../support/tree.js';
-import { RELEASED_JOB_FIELDS } from '../../../src/admin/monitoring/api/json.js';
 
 const MiB = 1024 ** 2;
 const NAME = 'a\x1b[8m\nFORGED\x9b\u202e';
 const UNSAFE = /^FORGED|(?![\r\n])\p{Cc}|\p{Bidi_Control}/mu;
 
-/** Returns the fields that are neither snake_case nor released with a twin, and the numbers that are strings. */
+/** Returns the fields that are not snake_case, and the numbers that are strings. */
 function faultsOf(value: unknown): string[] {
   if (typeof value !== 'object' || value === null) return [];
   return Object.entries(value).flatMap(([name, each]) => [
-    ...(snakeCase(name) === name || (RELEASED_JOB_FIELDS.has(name) && snakeCase(name) in value) ? [] : [name]),
-    ...(typeof each === 'string' && /^\d+$/.test(each) && !/id$|^serial$|^(snapshot|index-backup)-keep$/.test(name)
+    ...(snakeCase(name) === name ? [] : [name]),
+    ...(typeof each === 'string' && /^\d+$/.test(each) && !/id$|^serial$|^index-backup-keep$/.test(name)
       ? [`${name}: "${each}"`]
       : []),
     ...faultsOf(each),
@@ -85,10 +84,10 @@ t.test('every command prints one JSON document', async (t) => {
   for (const job of ['scrub', 'heal', 'rebalance']) {
     await json([job, name, '--watch'], {
       job: { state: 'done' },
-      history: [{ started_at: Number, startedAt: Number }],
+      history: [{ started_at: Number }],
     });
   }
-  await json(['check', name], { records: { damaged_blobs: 0, damagedBlobs: 0 } });
+  await json(['check', name], { records: { damaged_blobs: 0 } });
   await json(['status', name], { health: 'good' });
   await json(['iostat', name], Object);
   await json(['audit', name], [{ operation: 'init' }]);

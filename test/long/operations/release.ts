@@ -4,9 +4,8 @@ import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { packageRoot } from '../../../src/base/package-root.js';
 import { lacking, shell } from '../../support/place.js';
-import { mainProgram, type Teardown, type TestPool } from '../../support/pool.js';
+import type { Teardown, TestPool } from '../../support/pool.js';
 import { run, type RunResult } from '../../support/run.js';
-import { CLUSTER, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 
 const BUILD_LIMIT_MS = 15 * 60_000;
 
@@ -62,15 +61,6 @@ export async function releasedProgram(
   return { skip, program: programIn(folder) };
 }
 
-/**
- * Builds release 0.2.0, unless OSTRAKA_RELEASE_0_2 names a directory with a build. Its lock file has these versions of
- * the packages.
- */
-export function release020(t: Teardown): ReturnType<typeof releasedProgram> {
-  const dropped = ['etcd3@1.1.2', '@grpc/proto-loader@0.7.15', 'bignumber.js@9.3.1', 'cockatiel@3.2.1'];
-  return releasedProgram(t, '89bcf40b', process.env.OSTRAKA_RELEASE_0_2, dropped);
-}
-
 /** Builds release 0.6.0, unless OSTRAKA_RELEASE_0_6 names a directory with a build. */
 export function previousRelease(t: Teardown): ReturnType<typeof releasedProgram> {
   return releasedProgram(t, '9ca64b59', process.env.OSTRAKA_RELEASE_0_6);
@@ -79,29 +69,17 @@ export function previousRelease(t: Teardown): ReturnType<typeof releasedProgram>
 async function install(build: string, folder: string): Promise<void> {
   await rm(folder, { recursive: true, force: true });
   await mkdir(folder);
-  const isRelease = build !== packageRoot;
-  const code = isRelease ? 'dist' : 'dist/bundle';
-  await run('cp', ['-a', '--parents', 'package.json', code, 'native', folder], { cwd: build });
-  if (!isRelease) await run('sh', [join(folder, 'native/released-paths.sh')]);
+  await run('cp', ['-a', '--parents', 'package.json', 'dist/bundle', 'native', folder], { cwd: build });
   await symlink(join(packageRoot, 'node_modules'), join(folder, 'node_modules'));
 }
 
 /** Installs a release for a pool. `installed` runs its command, and `upgrade` replaces its files, as npm does. */
 export async function installRelease(pool: TestPool, program: string) {
   const folder = join(pool.root, 'installed');
-  const command = ['NODE_OPTIONS=', process.execPath, join(folder, 'dist/src/cli/main.js')];
+  const command = ['NODE_OPTIONS=', process.execPath, join(folder, 'dist/bundle/ostraka.js')];
   await install(join(program, '../../../..'), folder);
   return {
     installed: (...args: string[]): Promise<RunResult> => run('env', [...command, ...args], { env: pool.env }),
     upgrade: () => install(packageRoot, folder),
   };
-}
-
-/** Upgrades a cluster whose release is too old to run beside this one. */
-export async function upgradeAllNodes(nodes: readonly LoopbackNode[]): Promise<void> {
-  for (const node of nodes) {
-    node.program = mainProgram;
-    await node.ostraka(['stop', CLUSTER]);
-  }
-  for (const node of nodes) await node.ostraka(['serve', CLUSTER]);
 }

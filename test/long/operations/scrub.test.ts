@@ -7,7 +7,6 @@ import t from 'tap';
 import { open, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';
-import type { ScrubResult } from '../../../src/engine/durability/scrub/scrub.js';
 import { TestPool } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { differences, digests, randomFile, smallTree } from '../../support/tree.js';
@@ -60,8 +59,10 @@ async function corruptFrames(disk: string, random: Random, damage: Damage): Prom
   }
 }
 
-async function scrub(pool: TestPool): Promise<ScrubResult> {
-  return ((await pool.json(['scrub', pool.name, '--watch'])) as { job: { result: ScrubResult } }).job.result;
+type Found = Record<'bad_records' | 'missing_records' | 'repaired_records', number>;
+
+async function scrub(pool: TestPool): Promise<Found> {
+  return ((await pool.json(['scrub', pool.name, '--watch'])) as { job: { result: Found } }).job.result;
 }
 
 t.test('1 % of the frames on two disks', async (t) => {
@@ -81,12 +82,12 @@ t.test('1 % of the frames on two disks', async (t) => {
   );
 
   const found = await scrub(pool);
-  t.equal(found.badRecords, damage.records, 'each is found');
-  t.equal(found.missingRecords, 0);
-  t.equal(found.repairedRecords, damage.records, 'and repaired');
+  t.equal(found.bad_records, damage.records, 'each is found');
+  t.equal(found.missing_records, 0);
+  t.equal(found.repaired_records, damage.records, 'and repaired');
   const again = await scrub(pool);
-  t.equal(again.badRecords, 0, 'a second scrub finds nothing');
-  t.equal(again.missingRecords, 0);
+  t.equal(again.bad_records, 0, 'a second scrub finds nothing');
+  t.equal(again.missing_records, 0);
   for (const i of [1, 4]) {
     t.ok(
       (await readdir(join(pool.disks[i] ?? '', 'damaged'))).length > 0,

@@ -19,6 +19,7 @@ t.test('the old mount keeps working, and is a problem until it is made again', {
   await file.write('before');
 
   await upgrade();
+  await t.rejects(installed('snapshot', 'create', pool.name), /another release[^]*ostraka restart/);
   const { stderr } = await installed('restart', pool.name);
   t.match(stderr, 'Unmount the pool and mount it again');
   t.match(await pool.status(), { health: 'degraded', problems: [{ code: 'mount-outdated' }] });

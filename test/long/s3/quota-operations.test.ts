@@ -94,7 +94,7 @@ await t.test('a replica, a restart and a recovery keep the usage right', async (
   t.strictSame(await both(), [3300, 2000]);
   await pool.ostraka(['restart', pool.name]);
   t.strictSame(await both(), [3300, 2000]);
-  await text('index snapshot');
+  await text('index backup');
   await pool.unmount();
   for (const disk of pool.disks) await rm(join(disk, 'quorum'), { recursive: true, force: true });
   await pool.ostraka(['recover', pool.name, '--from-index-backup', 'latest', '--yes']);

@@ -31,7 +31,7 @@ await rig.run('init', '--fewer-index-copies', '--disk', sound.address('tank'), w
 await rig.pool.mount();
 await rig.write('large', 12 * MiB);
 for (let count = 0; count < 70; count++) await rig.write(`small-${count}`, 80 * KiB);
-await rig.run('index snapshot');
+await rig.run('index backup');
 
 /** Returns requests that write them again. They hold the superblock, without which a store must be replaced. */
 async function readCatalogs(): Promise<PutObjectCommand[]> {

@@ -13,9 +13,7 @@ export function missingText({ node, partition, reason }: Missing): string {
 
 /** Returns a sentence for everything that is wrong. */
 export function clusterProblems(status: ClusterStatus): string[] {
-  const outside = status.problems?.map(({ message }) => message) ?? [
-    'The node is too old to list its problems. Upgrade it.',
-  ];
+  const outside = status.problems.map(({ message }) => message);
   const inside = status.partitions.flatMap(({ pool, error, problems }) =>
     error === null ? problems.map(({ message }) => `${pool}: ${message}`) : [`${pool} gave no answer: ${error}.`],
   );

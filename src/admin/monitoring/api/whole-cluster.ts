@@ -49,7 +49,7 @@ export const clusterStatusSchema = v.object({
   ),
   problems: about(
     'All that is wrong outside the partitions, including what the fields above say.',
-    v.optional(v.array(clusterProblemSchema)),
+    v.array(clusterProblemSchema),
   ),
   space: about(
     'The space of the whole cluster. Null unless all partitions have answered.',

@@ -1,6 +1,6 @@
 /**
- * The message in which a command introduces itself, for the audit log. It precedes the first request, and is answered
- * like a request. A daemon of an earlier version refuses it with EPROTO, which the command ignores.
+ * The message in which a command introduces itself, for the audit log. It precedes the first request, and the daemon
+ * answers it with its release.
  */
 import { userInfo } from 'node:os';
 import * as v from 'valibot';

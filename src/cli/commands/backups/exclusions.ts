@@ -60,7 +60,7 @@ function matchesText({ count, examples, is_complete: isComplete }: PatternMatche
   return `${named} and ${isComplete ? '' : 'at least '}${further} more`;
 }
 
-/** Prints what each exclusion pattern matches. A daemon of an earlier release does not report that. */
+/** Prints what each exclusion pattern matches. */
 export function printMatches(output: Output, matches: readonly PatternMatches[] = []): void {
   for (const found of matches) output.line(`  "${found.pattern}" matches ${matchesText(found)}`);
 }

@@ -18,8 +18,6 @@ export async function offeringRestore<T>(
     return await add(true);
   } catch (thrown) {
     const error = asOperatingError(thrown);
-    // A daemon of an earlier release does not know the field.
-    if (error.code === 'EPROTO') return add(undefined);
     if (error.subcode !== SUBCODES.notRestored) throw thrown;
     await askToGoOn(output, error, keyFile);
     return add(undefined);

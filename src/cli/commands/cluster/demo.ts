@@ -140,13 +140,6 @@ async function prepare(root: string, wantedPort: number): Promise<Hosts> {
   const port = Number(storedPort ?? wantedPort);
   if (!(port > 0 && port + PORT_SPAN <= PORT_MAX)) refuse('EINVAL', `--port must be from 1 to ${PORT_MAX - PORT_SPAN}`);
   const hosts = [new DemoHost(root, 1, port), new DemoHost(root, 2, port), new DemoHost(root, 3, port)] as const;
-  if (await exists(join(hosts[0].folder, 'node'))) {
-    refuse(
-      'EEXIST',
-      `${root} holds the demo of an earlier release`,
-      'Run it with that release, or give another directory.',
-    );
-  }
   for (let each = port; each < port + PORT_SPAN; each++) await checkFree(each, await exists(file));
   try {
     await mkdir(root, { recursive: true, mode: 0o700 });

@@ -1,5 +1,4 @@
 /** `ostraka cluster status`: shows etcd, the hosts, the nodes and the partitions. */
-import { requestStatus } from '../../../admin/client/pool-status.js';
 import { clusterFigures, clusterProblems } from '../../../admin/monitoring/api/cluster-text.js';
 import type { ClusterStatus } from '../../../admin/monitoring/api/whole-cluster.js';
 import { OperatingError, asOperatingError, isErrno, refuse } from '../../../base/errors.js';
@@ -119,10 +118,10 @@ function readReport(output: Output, target: FoundCluster): Promise<ClusterReport
 }
 
 async function partitionStatus({ folders, remote }: CommandContext, pool: string): Promise<StatusReport | undefined> {
-  if (remote) return requestStatus(remote(pool));
+  if (remote) return remote(pool).request({ verb: 'status' });
   const definition = await findDefinition(folders, pool);
   if (definition === undefined) return undefined;
-  return withDaemon(folders, definition, (client) => (client === undefined ? undefined : requestStatus(client)));
+  return withDaemon(folders, definition, (client) => (client === undefined ? undefined : client.request({ verb: 'status' })));
 }
 
 function onlineWord({ colours }: Output, online: boolean): string {

@@ -3,7 +3,6 @@
  * survives (I15).
  */
 import { fanOut } from '../../../admin/api/fan-out.js';
-import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { AnswerOf, DaemonClient } from '../../../admin/operations.js';
 import { must } from '../../../base/assert.js';
 import { systemClock } from '../../../base/async/clock.js';
@@ -49,9 +48,9 @@ export async function awaitEmpty(
   await watchDrain(context, client, disks);
   const stores = disks.filter(({ path }) => isStoreAddress(path));
   if (stores.length === 0) return;
-  await finishInOtherPartitions(context, await requestStatus(client), 'drain', async (other, partition) => {
+  await finishInOtherPartitions(context, await client.request({ verb: 'status' }), 'drain', async (other, partition) => {
     // A store may have another number there.
-    const status = await requestStatus(other);
+    const status = await other.request({ verb: 'status' });
     const all = status.disks.filter(({ role, path }) => role === 'data' && isStoreAddress(path));
     const own = stores.flatMap(
       (store) => all.find(({ path }) => storesOverlap(path, siblingAddress(store.path, partition))) ?? [],
@@ -101,11 +100,11 @@ export async function finishInOtherPartitions(
 }
 
 async function countedStatus({ output }: CommandContext, client: DaemonClient): Promise<StatusReport> {
-  let status = await requestStatus(client);
+  let status = await client.request({ verb: 'status' });
   for (let polls = 0; polls < POLLS_MAX && status.survival?.counting === true; polls++) {
     output.progress('count', { message: 'counting where the blobs lie' });
     await systemClock.sleep(POLL_MS);
-    status = await requestStatus(client);
+    status = await client.request({ verb: 'status' });
   }
   output.endProgress();
   return status;

@@ -1,5 +1,4 @@
 /** `ostraka check`: verifies the consistency of a pool, like fsck, and repairs it on request. */
-import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { AnswerOf, DaemonClient } from '../../../admin/operations.js';
 import { plural } from '../../../base/plural.js';
 import {
@@ -8,7 +7,6 @@ import {
   type MetadataPart,
   type MetadataReport,
 } from '../../../engine/durability/metadata/report.js';
-import { RELEASED_JOB_FIELDS } from '../../../admin/monitoring/api/json.js';
 import type { ProblemCode } from '../../../admin/monitoring/api/status-report.js';
 import type { PoolCheckResult, FindingList } from '../../../pool/jobs/check-job.js';
 import type { AuditState } from '../../../metadata/quorum/api/audit.js';
@@ -85,10 +83,9 @@ Example:
     const repaired = await fetchFindings(client, 'repaired');
     const left = repairs ? await fetchFindings(client, 'left') : found;
     const unverified = result.metadata?.unverified ?? 0;
-    const { health, problems } = await requestStatus(client);
+    const { health, problems } = await client.request({ verb: 'status' });
     output.result(
-      { ...result, findings: found, repairs: repaired, findings_left: left, health, problems },
-      RELEASED_JOB_FIELDS,
+      { ...result, findings: found, repairs: repaired, findings_left: left, health, problems }
     );
     // Damaged metadata is printed with the other findings.
     if (result.metadata !== undefined) printMetadata(output, result.metadata, ['unverified']);

@@ -4,7 +4,6 @@
  */
 import type { FileReference } from '../../../admin/api/paths.js';
 import type { PathClass } from '../../../admin/classes/operations.js';
-import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { DaemonClient } from '../../../admin/operations.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
@@ -91,7 +90,7 @@ If the pool is not mounted, the command opens it and waits for the conversion.`,
     help: 'Classes that share disks also share their free space.',
   }).action((session) => {
     const show: Show = async ({ output, pool }, client) => {
-      const report = await requestStatus(client);
+      const report = await client.request({ verb: 'status' });
       const classes =
         report.classes ??
         refuse('EPROTO', 'the running daemon is too old to know storage classes', `Run "ostraka restart ${pool}".`);

@@ -2,7 +2,6 @@
  * `ostraka disk`: lists, adds, drains, replaces and removes the disks of a pool, groups them, and takes them offline
  * for planned work.
  */
-import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { DiskAnswer } from '../../../admin/disks/operations.js';
 import { OperatingError } from '../../../base/errors.js';
 import { ignoreCodes } from '../../../base/expected-errors.js';
@@ -167,13 +166,13 @@ has none, which need not be the new one.`,
   }).action(({ context, output, pool, remote, open }, { old, newdir, group, force = false, watch }) =>
     open(async (client, opened) => {
       // A token that may not read the status must fail before the change, and not after it.
-      if (remote) await requestStatus(client);
+      if (remote) await client.request({ verb: 'status' });
       const directory = serverPlace(context, newdir);
       const answer = await client.request({ verb: 'disk-replace', disk: old, directory, force, group });
       output.warnings(answer.warnings);
       await warnOfUnawaitedDisk(context, pool, answer.disk.path);
 
-      const status = await requestStatus(client);
+      const status = await client.request({ verb: 'status' });
       const leaving = status.disks.filter(({ role, state }) => role === 'data' && state === 'draining');
       const waits = shouldWaitForJob({ watch }, opened);
       if (waits) {

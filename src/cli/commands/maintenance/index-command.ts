@@ -64,7 +64,7 @@ cluster, the FILE "checkpoint:" lists the checkpoints in its stores.`,
     const { findCheckpoint } = await import('../../../cluster/node/partition/checkpoint-file.js');
     return runRecovery(context, await findCheckpoint(folders, definition, file.slice(CHECKPOINT.length)), yes);
   }),
-  remoteCommand('backup|snapshot', 'write an index backup to the disks now; by default this happens once a day', {
+  remoteCommand('backup', 'write an index backup to the disks now; by default this happens once a day', {
     clusterName: 'whole',
     takes: POOL,
     help: `

@@ -3,7 +3,6 @@
  * evenly spread.
  */
 import { InvalidArgumentError } from 'commander';
-import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { DaemonClient } from '../../../admin/operations.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { asOperatingError, isErrno, orElse } from '../../../base/errors.js';
@@ -114,7 +113,7 @@ Examples:
       jobRequest('scrub', { ...controls, options }),
       async ({ context, output, pool }, client, opened) => {
         if (ifLeader && !watching) {
-          const { cluster } = await requestStatus(client);
+          const { cluster } = await client.request({ verb: 'status' });
           if (cluster !== undefined && cluster.leader !== cluster.node) {
             output.line(`Another node leads pool "${pool}", so nothing was done.`);
             return output.result({ job: null, leader: cluster.leader });
@@ -260,7 +259,7 @@ function printResult(output: Output, found: FullScrubResult, clean: boolean, sho
 async function healOtherPartitions(session: CommandSession, client: DaemonClient): Promise<void> {
   const { pool, part } = session;
   if (part !== undefined) return;
-  const status = await requestStatus(client).catch(ignoreCodes('EACCES'));
+  const status = await client.request({ verb: 'status' }).catch(ignoreCodes('EACCES'));
   if (status !== undefined) {
     if (status.cluster?.name === status.pool) await finishInOtherPartitions(session, status, 'heal');
     return;
@@ -315,7 +314,7 @@ If the pool is not mounted, the command opens it and waits until heal ends.`,
  */
 export async function removeRebuiltDisks({ output, remote }: CommandContext, client: DaemonClient): Promise<string[]> {
   if (remote) return [];
-  const { disks } = await requestStatus(client);
+  const { disks } = await client.request({ verb: 'status' });
   const removed: string[] = [];
   for (const disk of disks) {
     if (disk.state !== 'failed') continue;

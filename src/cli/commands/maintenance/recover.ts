@@ -46,10 +46,6 @@ export const recover = command(
     takes: {
       '<NAME>': 'the pool; it must not be mounted',
       '--from-index-backup <FILE|latest>': 'restore this index backup or export, or the newest one on the disks',
-      '--from-snapshot <FILE|latest>': {
-        about: 'another name for --from-index-backup',
-        conflicts: ['fromIndexBackup'],
-      },
       '--discard-unknown': {
         about: 'accept an earlier recovery, and delete the data that it kept',
         clusterName: 'whole',
@@ -94,7 +90,7 @@ For a cluster:
   },
 ).action(async ({ context, folders, pool }, given) => {
   const { discardUnknown, yes = false, force = false } = given;
-  const fromIndexBackup = given.fromIndexBackup ?? given.fromSnapshot;
+  const { fromIndexBackup } = given;
   const definition = await findDefinition(folders, pool);
   const hasOptions = Object.keys(given).some((key) => key === 'disk' || key.startsWith('etcd'));
   if (hasOptions && definition !== undefined && definition.cluster === undefined) {

@@ -10,7 +10,6 @@ import { LIMIT_NAMES, resolveLimits } from '../../../frontend/s3/api/load.js';
 import { budgetConditionText } from '../../../admin/monitoring/api/budget-text.js';
 import { clusterFigures, clusterProblems } from '../../../admin/monitoring/api/cluster-text.js';
 import type { FrontEndReport } from '../../../admin/monitoring/api/front-end-report.js';
-import { RELEASED_JOB_FIELDS } from '../../../admin/monitoring/api/json.js';
 import type { S3Report } from '../../../admin/monitoring/api/server-report.js';
 import { spaceText, spaceUseText } from '../../../admin/monitoring/api/space-text.js';
 import { type StatusReport, parseJobReport, type JobReport } from '../../../admin/monitoring/api/status-report.js';
@@ -78,7 +77,7 @@ It is 7 for any other health, and if no pool is known.`,
   output.warnings(ofClusters);
   if (check && !areAllGood) process.exitCode ??= exitCodes.found.code;
 
-  output.result(pool === undefined ? reports : reports[0], RELEASED_JOB_FIELDS);
+  output.result(pool === undefined ? reports : reports[0]);
   if (output.wantsJson) return;
   if (reports.length === 0) output.paragraph(`No pools are defined. ${NO_POOLS}`);
   for (const [index, report] of reports.entries()) {

@@ -8,7 +8,7 @@ import { join, resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { NewKeyReport } from '../../../admin/accounts/reports.js';
 import type { BucketReport } from '../../../admin/buckets/reports.js';
-import { refuseMountedPool, requestStatus } from '../../../admin/client/pool-status.js';
+import { refuseMountedPool } from '../../../admin/client/pool-status.js';
 import { importPool } from '../../../admin/offline/import-pool.js';
 import type { DaemonClient } from '../../../admin/operations.js';
 import { allPages } from '../../../admin/paging.js';
@@ -170,7 +170,7 @@ function onFreePort<T>(port: number, enable: (port: number) => Promise<T>): Prom
 
 /** Sets up a server on the loopback address, a bucket, and a new key. */
 async function startS3(client: DaemonClient, port: number): Promise<DemoS3> {
-  const status = await requestStatus(client);
+  const status = await client.request({ verb: 'status' });
   const server =
     status.s3 ?? (await onFreePort(port, (at) => client.request({ verb: 's3', settings: s3Settings(at) })));
   // The secret of an earlier key cannot be shown again.
@@ -193,7 +193,7 @@ async function startS3(client: DaemonClient, port: number): Promise<DemoS3> {
 
 /** Returns a sign-in link. */
 async function startConsole(client: DaemonClient, port: number): Promise<string> {
-  const status = await requestStatus(client);
+  const status = await client.request({ verb: 'status' });
   if (status.console === null) {
     await onFreePort(port, (at) => client.request({ verb: 'console', settings: consoleSettings(at) }));
   }

@@ -101,9 +101,8 @@ async function stopDaemon(
       output.note(printed);
     }
   };
-  // The poll fails if the daemon has exited, or is too old to know this request.
+  // The poll fails if the daemon has exited.
   const poll = (): unknown => observer?.request({ verb: 'stop-progress' }).then(note, ignoreUntilRetry);
-  // A daemon of format version 1 answers with the pid alone.
   const stopped = await closing(client, async () => {
     const answer = await closing(observer, () =>
       ticking(PROGRESS_INTERVAL_MS, client.request({ verb: 'stop', lazy }), poll),
@@ -112,7 +111,7 @@ async function stopDaemon(
     await waitForDaemonExit(answer.pid);
     return answer;
   });
-  const { served, lost, durable = true, stalled_disks: stalled = [] } = stopped;
+  const { served, lost, durable, stalled_disks: stalled } = stopped;
   for (const disk of stalled) {
     output.warning(
       `disk ${disk} did not answer, and the pool was closed without it. The next mount brings it up to date. ` +

@@ -2,7 +2,6 @@
  * `ostraka encryption`: shows and changes the keys of an encrypted pool. A change first unlocks the pool and prepares
  * the new slot, and only then contacts or starts the daemon. A wrong key therefore changes nothing.
  */
-import type { Command } from 'commander';
 import { readEncryptedDisks, collectSlotLists, openKeySlots, type Unlocked } from '../../keys/unlock.js';
 import type { SlotAction } from '../../../admin/encryption/operations.js';
 import type { AnswerOf, DaemonClient } from '../../../admin/operations.js';
@@ -21,16 +20,9 @@ import { newRecoveryKey } from '../../../base/crypto/recovery-key.js';
 import { Secret } from '../../../base/crypto/secret.js';
 import { OperatingError, refuse } from '../../../base/errors.js';
 import { ignoreCodes } from '../../../base/expected-errors.js';
-import { exists } from '../../../base/owned-files.js';
 import { plural } from '../../../base/plural.js';
 import { formatMoment } from '../../../base/values/moment.js';
-import type { Folders } from '../../../pool/config/folders.js';
-import {
-  changeDefinition,
-  readDefinition,
-  type PoolDefinition,
-  definitionPath,
-} from '../../../pool/config/pool-definition.js';
+import { changeDefinition, readDefinition, type PoolDefinition } from '../../../pool/config/pool-definition.js';
 import type { Superblock } from '../../../data/disk/identity/superblock.js';
 import { unlockSlots } from '../../keys/find-key.js';
 import {
@@ -52,8 +44,6 @@ import { warnOfBootKeys } from '../mounting/boot-keys.js';
 const CIPHER = 'aes-256-gcm';
 /** One slot stays free, because a new recovery key is added before the old one is removed. */
 const KEYS_MAX = KEY_SLOTS_MAX - 1;
-/** The options whose value is the next word. */
-const TAKE_VALUE = new Set(['--key-file', '--new-key-file', '--slot']);
 const NEW_KEY = {
   '--new-key-file <FILE>': 'the file with the new key; without it, the command asks for a passphrase',
 } as const;
@@ -148,29 +138,6 @@ function parseSlot(text: string): number {
     `"${text}" is not the number of a key slot`,
     '"ostraka encryption status NAME" lists the slots.',
   );
-}
-
-/**
- * Rewrites `POOL COMMAND …` as `COMMAND POOL …`, the order of all other verbs.
- * @param words the command line, from "encryption" on
- */
-export async function withCommandFirst(
-  program: Command,
-  folders: Folders,
-  words: readonly string[],
-): Promise<string[]> {
-  const verb = program.commands.find((each) => each.name() === 'encryption');
-  const names = verb?.commands.map((each) => each.name()) ?? [];
-  const [first, second] = words
-    .map((word, at) => ({ word, at }))
-    .filter(({ word, at }) => at > 0 && !word.startsWith('-') && !TAKE_VALUE.has(words[at - 1] ?? ''));
-  if (first === undefined || second === undefined) return [...words];
-  if (!names.includes(second.word) || first.word === 'help') return [...words];
-  // A pool may have the name of a command.
-  if (names.includes(first.word) && !(await exists(definitionPath(folders, first.word)))) return [...words];
-
-  const withoutCommand = words.toSpliced(second.at, 1);
-  return withoutCommand.toSpliced(1, 0, second.word);
 }
 
 function stateOf(superblock: Superblock | undefined, newest: KeySlotList | undefined): string {

@@ -61,10 +61,9 @@ ${settingKeys.map(settingHelp).join('\n')}`,
   }
 });
 
-function settingHelp({ key, alias, summary, values }: SettingKey): string {
+function settingHelp({ key, summary, values }: SettingKey): string {
   const lines = [summary, `(${values})`].flatMap((text) => wrapWords(text, HELP_TEXT_COLUMNS));
-  const heading = alias === undefined ? key : `${key} (or ${alias})`;
-  return [`  ${heading}`, ...lines.map((line) => `    ${line}`)].join('\n');
+  return [`  ${key}`, ...lines.map((line) => `    ${line}`)].join('\n');
 }
 
 function parseChanges(changes: readonly string[], defaults: StoredSettings): StoredSettings {
@@ -123,7 +122,7 @@ async function exchange(
     const stayedLocked = needsKey && !pool.reached && context.unlocked === undefined;
     // A missing or wrong key must change nothing.
     if (stayedLocked && code !== 'ENXIO' && code !== 'EBUSY') throw thrown;
-    // An older daemon would take a definition with a setting that it does not know for damaged.
+    // A daemon of another release may take a definition with a setting that it does not know for damaged.
     if (changes && code === 'EPROTO') throw thrown;
 
     const settings = await keepLocally();

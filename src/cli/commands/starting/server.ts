@@ -5,7 +5,7 @@
 import { resolve } from 'node:path';
 import { checkOperator } from '../../../admin/access/operator-account.js';
 import { ROOT_USER } from '../../../admin/accounts/names.js';
-import { refuseMountedPool, requestStatus } from '../../../admin/client/pool-status.js';
+import { refuseMountedPool } from '../../../admin/client/pool-status.js';
 import type { DaemonClient } from '../../../admin/operations.js';
 import { reachDaemon } from '../../../admin/socket/control-client.js';
 import { systemClock } from '../../../base/async/clock.js';
@@ -148,7 +148,7 @@ async function startServing(session: CommandSession, client: DaemonClient, wante
   });
 
   const warnings = [...wanted.warnings, ...started.warnings, ...ofConfig];
-  const { pool, s3, console, mountpoint, health } = await requestStatus(client);
+  const { pool, s3, console, mountpoint, health } = await client.request({ verb: 'status' });
   if (typeof s3?.website?.error === 'string') warnings.push(`the websites are not served: ${s3.website.error}`);
   const isS3Exposed = s3?.endpoint?.startsWith('http:') === true && isExposed(options.listen);
   const isConsoleExposed =

@@ -1,5 +1,4 @@
 /** What the leader's side of one call works with, and what it adds to the answer. */
-import { nativeIo } from '../../../base/native/native-io.js';
 import type { PoolNamespace } from '../../../engine/filesystem/pool-namespace.js';
 import type { Attributes, FileCaller, Ino, Namespace } from '../../../engine/namespace/api/namespace.js';
 import type { SentCaller, SplitPath } from '../protocol.js';
@@ -25,9 +24,9 @@ export interface CallContext {
   checkWritable(): void;
 }
 
-/** A mount of the last release sends no groups, and changes files only on the leader's machine. */
+/** Returns the caller as the namespace needs it. */
 export function receivedCaller(caller: SentCaller): FileCaller {
-  return { ...caller, inGroup: (gid) => caller.groups?.includes(gid) ?? nativeIo().inGroupOf(caller.pid, gid) };
+  return { ...caller, inGroup: (gid) => caller.groups?.includes(gid) === true };
 }
 
 /** Notes that an answer has these attributes, and returns them. */

@@ -9,7 +9,7 @@ import type {
   OpenFileOffset,
   RecordChange,
 } from '../../../engine/namespace/api/namespace.js';
-import type { BufferedCalls, ChangingCalls, SentCaller, Served } from '../protocol.js';
+import type { ChangingCalls, SentCaller, Served } from '../protocol.js';
 import { receivedCaller, showAttributes, showLookedUp, type CallContext } from './call-context.js';
 import type { RemovedDirectories } from './removed-directories.js';
 
@@ -117,19 +117,5 @@ export function replayedCalls(context: CallContext, result: number): Partial<Cha
       await files.keep(namespace, chosen, [attributes.ino, handle], flags);
       return showLookedUp(context, attributes);
     },
-  };
-}
-
-/** Serves a mount of the last release. */
-export function bufferedCalls(context: CallContext, isWritable: boolean): Served<BufferedCalls> {
-  const { namespace, files } = context;
-  return {
-    write: (chosen, offset, data, caller) => {
-      context.checkWritable();
-      return namespace.write(...files.file(chosen), offset, data, receivedCaller(caller));
-    },
-    flush: (chosen) => namespace.flush(...files.file(chosen)),
-    fsync: (chosen) => namespace.fsync(...files.file(chosen), false),
-    syncAll: () => (isWritable ? namespace.syncAll() : undefined),
   };
 }

@@ -82,8 +82,8 @@ export class ConnectedMount {
   }
 
   async #renew(): Promise<boolean> {
-    const { sessions, confirm, mayLease } = this.services;
-    const isGranted = (await sessions.isDurable(this.session)) && mayLease();
+    const { sessions, confirm } = this.services;
+    const isGranted = await sessions.isDurable(this.session);
     this.session.lease.renew(isGranted);
     await confirm();
     return isGranted;

@@ -3,10 +3,10 @@ import { Buffer } from 'node:buffer';
 import { createServer, type Socket } from 'node:net';
 import * as v from 'valibot';
 import { PendingWork } from '../../../base/async/in-flight.js';
+import { MessageStream } from '../../../base/async/message-stream.js';
 import { within } from '../../../base/async/waiting.js';
 import { asOperatingError } from '../../../base/errors.js';
 import { restoredEpoch } from '../../../metadata/index/schema/pool-rows.js';
-import { CompatibleStream } from '../../peers/older-framing.js';
 import { listenLocally } from '../../peers/wire.js';
 import { CallChannel, type ReceivedCall } from '../call-channel.js';
 import { FILE_MESSAGE_BYTES_MAX, LEASE_MS } from '../limits.js';
@@ -14,7 +14,6 @@ import { FILES_VERSION, type FileCallAnswer, type FileCalls, type MountHello } f
 import { ChangeWatch } from './change-watch.js';
 import { ConnectedMount } from './connected-mount.js';
 import { InodeQueues } from './inode-queues.js';
-import { OlderMount } from './older-mount.js';
 import { RemovedDirectories } from './removed-directories.js';
 import type { FileServerOptions, FileServices } from './services.js';
 import { MountSessions } from './sessions.js';
@@ -25,23 +24,23 @@ const helloSchema = v.object({
   readOnly: v.boolean(),
   setId: v.boolean(),
   devices: v.boolean(),
-  mount: v.optional(v.pipe(v.number(), v.safeInteger(), v.minValue(0))),
+  mount: v.pipe(v.number(), v.safeInteger(), v.minValue(0)),
 });
-const OTHER_VERSION = 'the mount and the leader run different versions of Ostraka';
+const OTHER_VERSION = 'the mount and the leader run different releases. Upgrade all nodes, and mount again';
 
 class Connection {
   /** Resolves when the socket is closed, and what belongs to the connection is released. */
   readonly ended: Promise<void>;
   readonly #channel: CallChannel;
   readonly #running = new PendingWork();
-  #mount: ConnectedMount | OlderMount | undefined;
+  #mount: ConnectedMount | undefined;
   #stopping = false;
 
   constructor(
     socket: Socket,
     private readonly services: FileServices,
   ) {
-    const messages = new CompatibleStream(socket, FILE_MESSAGE_BYTES_MAX, 8);
+    const messages = new MessageStream(socket, FILE_MESSAGE_BYTES_MAX);
     this.#channel = new CallChannel(socket, messages, 'leader', (call, reply) => this.#serve(call, reply));
     this.ended = this.#channel.closed.then(() => this.#running.idle()).then(() => this.#mount?.end());
   }
@@ -68,7 +67,7 @@ class Connection {
     const serving = mount === undefined ? this.#greet(call).then(reply) : mount.serve(call, reply);
     const answered = serving.catch((thrown: unknown) => reply({ again: asOperatingError(thrown).message, ran: true }));
     this.#running.track(answered);
-    if (mount instanceof ConnectedMount && call.header.change !== undefined) mount.session.running.track(answered);
+    if (call.header.change !== undefined) mount?.session.running.track(answered);
   }
 
   async #greet({ name, given }: ReceivedCall): Promise<FileCallAnswer> {
@@ -79,17 +78,13 @@ class Connection {
 
   async #begin(hello: MountHello): Promise<ReturnType<FileCalls['hello']>> {
     const { services } = this;
-    if (hello.mount === undefined) {
-      this.#mount = new OlderMount(hello, services);
-      return { writable: this.#mount.isWritable };
-    }
     const recovery = await restoredEpoch(services.namespace.metadataStore.index);
     const session = await services.sessions.connect(hello.mount, this.#channel);
     this.#mount = new ConnectedMount(hello, services, session, this.#channel);
     const batchBytes = services.namespace.objects.blobBytesMax;
     const journalKey = services.keys?.derive('mount-journal', Buffer.from(String(session.id)));
     const terms = { generation: session.row.generation, restoredEpoch: recovery, batchBytes, journalKey };
-    return { writable: !hello.readOnly, session: terms };
+    return { session: terms };
   }
 }
 

@@ -24,8 +24,6 @@ export interface FileServerOptions extends SessionsOptions {
   readonly layouts: BucketLayouts;
   /** Resolves if this process led at some moment after the call. */
   readonly confirm: () => Promise<void>;
-  /** Returns true if every node that may lead next waits for leases. */
-  readonly mayLease: () => boolean;
 }
 
 export interface FileServices extends FileServerOptions {

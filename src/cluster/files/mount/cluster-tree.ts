@@ -64,11 +64,11 @@ export class ClusterTree {
     if (bucket !== name && (await this.#nameOf(bucket)) !== name) return undefined;
     const known = this.#found.get(bucket);
     if (known !== undefined && partitions.of(known).isBucket(known, bucket)) return partitions.of(known).getattr(known);
-    if (partitions.count === 1 || !(await partitions.root.hasSession())) return undefined;
+    if (partitions.count === 1) return undefined;
     const { ok: layout } = await partitions.root.link.ask('layout', [bucket]);
     if (layout === undefined || layout.primary === 0) return undefined;
     const partition = partitions.get(layout.primary);
-    const found = (await partition.hasSession()) ? await partition.bucketDirectory(bucket, []) : undefined;
+    const found = await partition.bucketDirectory(bucket, []);
     if (found !== undefined) this.#found.set(bucket, found.ino);
     return found;
   }
@@ -78,7 +78,7 @@ export class ClusterTree {
     const { root } = this.partitions;
     const { found } = await root.lookup(ROOT_INO, bucket);
     if (found === undefined) return bucket;
-    const own = (await root.hasSession()) ? await root.bucketDirectory(bucket, []) : undefined;
+    const own = await root.bucketDirectory(bucket, []);
     const isTaken = own?.ino === found.ino || (await root.lookup(ROOT_INO, bucket + SUFFIX)).found !== undefined;
     return isTaken ? undefined : bucket + SUFFIX;
   }
@@ -86,10 +86,9 @@ export class ClusterTree {
   async #listBuckets(offset: number): Promise<DirectoryEntry[]> {
     const { partitions } = this;
     const entries: DirectoryEntry[] = [];
-    const count = (await partitions.root.hasSession()) ? partitions.count : 1;
-    for (let number = 1; number < count; number++) {
+    for (let number = 1; number < partitions.count; number++) {
       const partition = partitions.get(number);
-      const buckets = (await partition.hasSession()) ? (await partition.link.ask('buckets', [])).ok : [];
+      const { ok: buckets } = await partition.link.ask('buckets', []);
       for (const bucket of buckets) {
         const nextOffset = bucketOffset(bucket.name);
         const name = nextOffset > offset ? await this.#nameOf(bucket.name) : undefined;

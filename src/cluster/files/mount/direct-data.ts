@@ -62,7 +62,7 @@ export class DirectData {
 
   /** Returns verified content (I6). */
   async read(link: LeaderLink, handle: OpenHandle, offset: number, bytes: number): Promise<ReadBytes> {
-    if (this.stores !== undefined && (await link.connection()).session !== undefined) {
+    if (this.stores !== undefined) {
       const { ok: located } = await link.ask('locate', [handle, offset, bytes]);
       const content = Array.isArray(located) ? await this.#fetch(located) : { bytes: located };
       if (content !== undefined) return content;

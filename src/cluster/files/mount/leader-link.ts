@@ -68,8 +68,7 @@ export interface LeaderLinkOptions {
 /** The files that are open on the leader have been opened again on this connection. */
 export interface LinkConnection {
   readonly channel: CallChannel;
-  /** Undefined for a leader of the last release. */
-  readonly session: SessionTerms | undefined;
+  readonly session: SessionTerms;
   /** The times until which the cache may be used, and until which the session certainly lasts. */
   leaseEndMs: number;
   sessionEndMs: number;
@@ -131,7 +130,7 @@ export class LeaderLink {
 
   /** The most bytes in a batch. */
   get batchBytes(): number {
-    return this.#connection?.session?.batchBytes ?? FUSE_IO_BYTES_MAX;
+    return this.#connection?.session.batchBytes ?? FUSE_IO_BYTES_MAX;
   }
 
   get #current(): LinkConnection | undefined {
@@ -150,11 +149,10 @@ export class LeaderLink {
     given: Parameters<FileCalls[Name]>,
     onSuccess?: OnSuccess<Name>,
   ): Promise<Result<Name>> {
-    const attempt = ({ channel, session }: LinkConnection): Promise<FileCallAnswer> => {
+    const attempt = ({ channel }: LinkConnection): Promise<FileCallAnswer> => {
       const send = (): Promise<FileCallAnswer> => this.#send(channel, name, given, undefined, onSuccess);
       // A recall may wait for a read, so the wait for recalls must not take the place of one.
-      if (name !== 'awaitRecalls') return this.#reads.run(send);
-      return session === undefined ? Promise.resolve({ ok: undefined }) : send();
+      return name === 'awaitRecalls' ? send() : this.#reads.run(send);
     };
     return this.#repeat(attempt) as Promise<Result<Name>>;
   }
@@ -173,10 +171,6 @@ export class LeaderLink {
     const losses = this.#losses;
     let header: ChangeHeader | undefined;
     const attempt = (slot: number, { channel, session }: LinkConnection): Promise<FileCallAnswer> => {
-      if (session === undefined) {
-        const code = header === undefined ? 'EROFS' : 'EIO';
-        refuse(code, `the leader of partition ${this.options.partition} runs an earlier release`);
-      }
       if (header === undefined && losses !== this.#losses) refuse('EIO', 'the mount has lost its session');
       header ??= { id, slot, generation: session.generation };
       return this.#send(channel, name, given, header, onSuccess);
@@ -196,7 +190,7 @@ export class LeaderLink {
   async close(): Promise<void> {
     const connection = this.#current;
     this.#isClosed = true;
-    if (connection?.session !== undefined) {
+    if (connection !== undefined) {
       await within(this.options.peers.clock, LEASE_MS, connection.channel.call('leave', []));
     }
     connection?.channel.socket.destroy();
@@ -280,13 +274,9 @@ export class LeaderLink {
     return successOf<Name>(answer).ok;
   }
 
-  async #greet(channel: CallChannel): Promise<SessionTerms | undefined> {
+  async #greet(channel: CallChannel): Promise<SessionTerms> {
     const { hello, record, partition } = this.options;
     const { session } = await this.#control(channel, 'hello', { ...hello, version: FILES_VERSION });
-    if (session === undefined) {
-      await this.#reopenForReading(channel);
-      return undefined;
-    }
     if (session.generation !== record.generationOf(partition) && this.#reliesOnOldSession(session)) {
       this.#losses++;
       this.user.onSessionLost();
@@ -302,15 +292,8 @@ export class LeaderLink {
 
   /** A recovery may have undone writes that were acknowledged. A process that has taken over assumes one. */
   #reliesOnOldSession({ restoredEpoch }: SessionTerms): boolean {
-    const wasRecovered = restoredEpoch !== this.#connection?.session?.restoredEpoch;
+    const wasRecovered = restoredEpoch !== this.#connection?.session.restoredEpoch;
     return this.user.hasLocks() || (wasRecovered && this.user.hasWriters());
-  }
-
-  /** A file that a leader of the last release cannot open fails when it is used. */
-  async #reopenForReading(channel: CallChannel): Promise<void> {
-    for (const { handle, ino } of this.user.openFiles()) {
-      await this.#control(channel, 'open', handle, ino, 0, { uid: 0, gid: 0, pid: 0 }).catch(ignoreUntilRetry);
-    }
   }
 
   /** An idle mount must keep its locks too, so this connects without waiting for a call. */
@@ -326,7 +309,7 @@ export class LeaderLink {
           RENEWAL_MS,
           this.#dropped.then(() => true),
         );
-        if (connection.session !== undefined) await this.#renew(connection, isDropped === true);
+        await this.#renew(connection, isDropped === true);
         failures = 0;
         await this.#pause(connection);
       } catch (thrown) {

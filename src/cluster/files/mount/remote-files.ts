@@ -61,7 +61,6 @@ export class MountedFiles {
   ): Promise<OpenHandle> {
     const { partitions } = this;
     const partition = partitions.of(ino);
-    const { session } = await partition.link.connection();
     let file: MountedFile | undefined;
     const add = ({ roomBytes }: { readonly roomBytes?: number }): void => {
       file =
@@ -73,10 +72,7 @@ export class MountedFiles {
       await partition.link.ask('hold', [handle, localIno(ino)], add);
       return handle;
     }
-    if (session === undefined && opensForWrite(flags)) refuse('EROFS', 'the leader runs an earlier release');
     await partition.link.ask('open', [handle, localIno(ino), flags, sentCaller(caller)], add);
-    // A leader of the last release sends no recalls.
-    if (session === undefined) partition.kernel.doubtPages(ino);
     try {
       if (opensForWrite(flags) && caller.uid !== 0) await this.attributes(ino);
       if (!isControlInode(ino)) await partition.kernel.renewPages(ino);

@@ -26,7 +26,6 @@ export class RemoteLocks implements SharedFiles {
 
   async testLock(ino: Ino, lock: FileLock): Promise<FileLock | undefined> {
     const { link } = this.partitions.of(ino);
-    if ((await link.connection()).session === undefined) return undefined;
     return (await link.ask('testLock', [lock])).ok;
   }
 
@@ -73,11 +72,9 @@ export class RemoteLocks implements SharedFiles {
     // The next owner must find all that was written under the lock, in any file.
     if (inode.hasLocks && !request.isExclusive) await partitions.inodes.saveAll(partitions.used);
     return inode.locking.enqueue(async () => {
-      const { session } = await inode.partition.link.connection();
+      await inode.partition.link.connection();
       if (request.unlocks && !inode.hasLocks) return true;
       if (file.lost !== undefined && !request.unlocks) throw file.lost;
-      // A leader of the last release keeps no locks, and lets no new mount write.
-      if (session === undefined) return !request.isExclusive || refuse('ENOLCK', 'the leader runs an earlier release');
       if (!request.isFlock && !request.unlocks) file.lockOwners?.add(request.owner);
       const { ok } = await inode.partition.change(partitions.changeId('setLock'), 'setLock', [request], (answer) => {
         inode.hasLocks = answer.ok.hasLocks;

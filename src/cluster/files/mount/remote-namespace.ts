@@ -62,11 +62,6 @@ export class RemoteNamespace implements Namespace {
     this.#files = new MountedFiles(this.partitions);
   }
 
-  /** Waits for a leader, and resolves with false if its release is too old to take this mount's changes. */
-  isWritable(): Promise<boolean> {
-    return this.partitions.root.hasSession();
-  }
-
   async lookup(parent: Ino, name: string): Promise<Attributes | undefined> {
     const found = await this.#lookUpAndHold(parent, name);
     if (found === undefined) return undefined;

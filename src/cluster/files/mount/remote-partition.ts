@@ -41,11 +41,6 @@ export class RemotePartition {
     return inoInMount(this.inoBase, ino);
   }
 
-  /** Waits for a leader, and resolves with false if it is of the last release, which knows few calls. */
-  async hasSession(): Promise<boolean> {
-    return (await this.link.connection()).session !== undefined;
-  }
-
   inMount(attributes: Attributes): Attributes {
     return { ...attributes, ino: this.mountIno(attributes.ino) };
   }

@@ -11,12 +11,12 @@ type Bucket = Pick<DirectoryEntry, 'name' | 'ino'>;
 
 /** @param wanted spares the calls for the buckets that cannot have this name */
 async function* findBuckets(partitions: MountedPartitions, root: Ino, wanted = ''): AsyncGenerator<Bucket> {
-  if (partitions.count === 1 || !(await partitions.root.hasSession())) return;
+  if (partitions.count === 1) return;
   const { ok: snapshot } = await partitions.root.link.ask('snapshot', [root]);
   const names = new Set<string>();
   for (let number = 1; number < partitions.count; number++) {
     const partition = partitions.get(number);
-    const buckets = (await partition.hasSession()) ? (await partition.link.ask('snapshotBuckets', [snapshot])).ok : [];
+    const { ok: buckets } = await partition.link.ask('snapshotBuckets', [snapshot]);
     for (const { name, ino } of buckets) {
       if (wanted !== '' && wanted.split('@')[0] !== name) continue;
       const isTaken = names.has(name) || (await partitions.root.lookup(root, name)).found !== undefined;

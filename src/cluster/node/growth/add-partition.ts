@@ -22,7 +22,6 @@ import { witnessAddress, type GuardedWrite } from '../../etcd/witness-client.js'
 import { findHead } from '../../log/layout.js';
 import { changeConfig } from '../../registry/changes.js';
 import { assignLogEtcd, namedLogEtcd } from '../../registry/log-etcds.js';
-import { checkNodesKnow } from '../../registry/node-features.js';
 import { COMMAND_AS_LEADER, NodeSession } from '../../registry/node-session.js';
 import { CONFIG_VERSION } from '../../registry/records.js';
 import { readRegistry, type ClusterRegistry } from '../../registry/registry.js';
@@ -63,8 +62,6 @@ function checkCluster(registry: ClusterRegistry, partition: number): void {
   if (config.partitions !== partition) refuse('EBUSY', 'another command has added a partition meanwhile');
   if (partition >= PARTITIONS_MAX) refuse('ENOSPC', `a cluster has at most ${PARTITIONS_MAX} partitions`);
   checkPoolName(partitionName(config.name, partition));
-  // A release without this feature would neither list nor find the new buckets.
-  checkNodesKnow(registry, 'incremental-checkpoints', 'an added partition');
 }
 
 /** The stores keep the numbers that they have in partition 0. */

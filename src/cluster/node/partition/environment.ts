@@ -106,7 +106,6 @@ export async function partitionEnvironment(options: PartitionEnvironmentOptions)
       logEtcd,
       log,
       ciphers: createPartitionCiphers(keys),
-      nodesReadIncrements: () => nodes.know('incremental-checkpoints'),
       timeoutFactor: definition.cluster === undefined ? undefined : timeoutFactor(definition.cluster.etcd),
       replica: must(replica, 'the working replica is opened before the log'),
       disks: must(quorum.disks, 'a pool passes its disks to the log'),

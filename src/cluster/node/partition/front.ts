@@ -73,8 +73,6 @@ export interface PartitionFrontOptions extends Pick<NodeDependencies, 'kv' | 'pe
   readonly nodeSocket: (partition: number) => string;
   readonly shared?: SharedWithLeader;
   readonly refusal?: PartitionServing['refusal'];
-  /** Returns false while a node runs a release whose leaders ignore the leases of mounts. */
-  readonly mayLease?: () => boolean;
 }
 
 /** The open partition. */
@@ -224,14 +222,13 @@ export class PartitionFront implements RestOfCluster, BackupCluster {
    * @param self the name of this node
    */
   async adoptMounts(mounted: MountedPartition, self: string): Promise<void> {
-    const { socketOf, leadership, masterKey, mayLease = (): boolean => true, log } = this.#options;
+    const { socketOf, leadership, masterKey, log } = this.#options;
     this.#files = await openFileServer(mounted, {
       path: socketOf(FILES_SERVICE),
       self,
       keys: masterKey && new PoolKeys(masterKey),
       layouts: { partition: this.partition, find: (bucket) => this.ranges.findLayout(bucket) },
       confirm: () => leadership.confirm(),
-      mayLease,
       log,
     });
   }

@@ -89,7 +89,6 @@ export const backupReportSchema = v.object({
     flag,
   ),
   running: v.nullable(transferProgressSchema),
-  // A daemon of an earlier release does not report the rest.
   unchanged_at: about(
     'The pool still equalled the last good copy at this time, so no run was needed. `overdue` counts from it.',
     v.optional(count),

@@ -130,8 +130,6 @@ export interface BackupDestination {
   incoming(delivery: BackupDelivery): Promise<IncomingTransfer<Delivered>>;
   /** Whether its files can have changed since its last point, as those of a mirror that was promoted. */
   isWritable?(): Promise<boolean>;
-  /** Whether a destination that may have counts of its own honours `keepsAll`. */
-  canKeepAll?(): Promise<boolean>;
   /** Follows a transfer, also one that has found the destination full. */
   expire(delivery: BackupDelivery, standing: Pick<Backup, 'goodState' | 'damage'>): Promise<Delivered>;
   /** @param path lies within the point's tree */

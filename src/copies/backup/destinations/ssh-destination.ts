@@ -117,10 +117,6 @@ export class SshDestination implements BackupDestination {
     return holds === undefined;
   }
 
-  async canKeepAll(): Promise<boolean> {
-    return (await this.#session.hello()).isExtended === true;
-  }
-
   /** Only a transfer tells whether a mirror still takes changes, and what its pool has lost. */
   async needsUpkeep(): Promise<boolean> {
     return true;
@@ -148,14 +144,11 @@ export class SshDestination implements BackupDestination {
     return isUuid(state) ? this.#session.readFile(state, file) : undefined;
   }
 
-  /**
-   * The other machine reads its states, all at once when a run's share reaches 1. An earlier release reads only the
-   * newest.
-   */
+  /** The other machine reads its states, all at once when a run's share reaches 1. */
   async check({ share = 1, suspects, latest, quick }: CheckRequest): Promise<VerificationVerdict> {
-    const { states, isExtended } = await this.#session.hello();
+    const { states } = await this.#session.hello();
     const received = states.filter(({ isReceived }) => isReceived).reverse();
-    const readsOlder = isExtended === true && (suspects !== undefined || (latest !== true && quick !== true));
+    const readsOlder = suspects !== undefined || (latest !== true && quick !== true);
     const wanted = readsOlder ? received : received.slice(0, 1);
     const isDue = share >= 1 || suspects !== undefined;
     const read = isDue ? wanted : [];

@@ -129,12 +129,7 @@ async function describeDelivery(
   { transfer }: PoolOutgoing,
   base: KeptState | undefined,
 ): Promise<BackupDelivery> {
-  const { backupContext, backup, destination, work, notes } = run;
-  if (keepsAll && (await destination.canKeepAll?.()) === false) {
-    notes.add(
-      'The other machine still applies the --keep of its forced command, if it has one. Upgrade Ostraka there.',
-    );
-  }
+  const { backupContext, backup, work, notes } = run;
   // A mirror has no changes of its own to return, and must not make its source read-only.
   const isReturn = base?.isReceived === true && (await backupContext.mirrors.at(stored(backup.path))) === undefined;
   const included = backup.included?.filter((rest) => !absentPaths.includes(shown([...backup.path, ...rest])));

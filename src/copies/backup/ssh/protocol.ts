@@ -64,7 +64,7 @@ export const helloSchema = v.object({
   /** The state that the directory shows, if it is a mirror. */
   holds: v.optional(treeStateSchema),
   interrupted: v.optional(transferSchema),
-  /** The request `read` and the fields `keepsAll` and `since` are known. */
+  /** A release that does not send this is refused. */
   isExtended: v.optional(flag),
   /** The source has sent that state without a snapshot, so the mirror takes changes since an earlier one. */
   takesEarlierBase: v.optional(flag),
@@ -74,27 +74,27 @@ export type SshHello = Infer<typeof helloSchema>;
 
 /** The answer that lets an upload begin, with the position from which the sender continues. */
 export const readySchema = v.object({ position: positionSchema, takesShares: v.optional(flag) });
-/** An earlier release does not tell which files a state lacks. */
+/** The files that a state lacks. */
 const missing = v.optional(missingFilesSchema);
 export const publishedSchema = v.object({
   expired: whole,
   notes: sentences,
   missing,
-  /** An earlier release tells neither the room for the directory nor its `machineMark`. */
+  /** The room for the directory, and the `machineMark`. */
   freeBytes: v.optional(whole),
   machine: v.optional(words),
 });
 /** The answer once an uploaded state is complete in the mirror. */
 export type Published = Infer<typeof publishedSchema>;
-/** The answer that begins a download. An earlier release answers with the transfer alone. */
+/** The answer that begins a download. */
 export const openedSchema = v.object({
   transfer: transferSchema,
   definitions: v.optional(text),
   /** The private directories above the tree. */
   barriers: v.optional(privateAncestorsSchema),
-  /** An earlier release ignores `included`, and does not send this. */
+  /** The transfer has only the paths in `included`. */
   isLimited: v.optional(flag),
-  /** The state has no file at all. An earlier release does not tell. */
+  /** The state has no file at all. */
   isEmpty: v.optional(flag),
 });
 export type SshOpened = Infer<typeof openedSchema>;

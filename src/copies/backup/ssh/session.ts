@@ -40,7 +40,7 @@ export class SshSession {
   readonly #channel: SshChannel<protocol.SshReply, protocol.SshRequest>;
   readonly #stopPings: Cancel;
   #isUploading = false;
-  #isExtended: boolean | undefined;
+  #hasGreeted = false;
 
   constructor(
     private readonly address: SshAddress,
@@ -56,9 +56,13 @@ export class SshSession {
   }
 
   /** Sends the greeting, and returns the other end's answer. It comes first, and may be repeated. */
-  hello(): Promise<protocol.SshHello> {
-    const { pool, path } = this.address;
-    return this.#ask({ kind: 'hello', version: protocol.PROTOCOL_VERSION, pool, path }, protocol.helloSchema);
+  async hello(): Promise<protocol.SshHello> {
+    const { host, pool, path } = this.address;
+    const greeting = { kind: 'hello', version: protocol.PROTOCOL_VERSION, pool, path } as const;
+    const hello = await this.#ask(greeting, protocol.helloSchema);
+    if (hello.isExtended !== true) refuse('EPROTO', `${host} runs an earlier release`, 'Upgrade Ostraka there.');
+    this.#hasGreeted = true;
+    return hello;
   }
 
   async incoming(request: Receive, accounts: Buffer | undefined): Promise<IncomingTransfer<protocol.Published>> {
@@ -121,13 +125,7 @@ export class SshSession {
   }
 
   async readFile(state: Uuid, file: MissingFile): Promise<FileRange | undefined> {
-    if (this.#isExtended === undefined) {
-      const hello = await this.hello();
-      this.#isExtended = hello.isExtended;
-    }
-    if (!this.#isExtended) {
-      refuse('ENOTSUP', `${this.address.host} cannot send single ranges of files`, 'Upgrade Ostraka there.');
-    }
+    if (!this.#hasGreeted) await this.hello();
     const { found } = await this.#ask({ kind: 'read', state, file }, protocol.readSchema);
     await this.options.throttle?.(found?.data.length ?? 0);
     return found && { ...found, data: Buffer.from(found.data, 'base64') };

@@ -30,20 +30,7 @@ export interface SerialisedFailure extends SerialisedError {
   readonly summary: string | undefined;
 }
 
-/** Release 0.5.0 sends and reads the first four only here. */
-const PROPERTIES = [
-  'disk',
-  'path',
-  'hint',
-  'subcode',
-  'reason',
-  'partition',
-  's3Code',
-  'status',
-  'fields',
-  'headers',
-  'summary',
-];
+const PROPERTIES = ['reason', 'partition', 's3Code', 'status', 'fields', 'headers', 'summary'];
 
 export function serialiseFailure(error: OperatingError): SerialisedFailure {
   return {

@@ -7,31 +7,25 @@ import { crashOnBug } from '../../../base/errors.js';
 import { loadFailure } from '../../../base/native/load-native.js';
 import { packageRoot } from '../../../base/package-root.js';
 
-type Binding = Pick<Database.Options, 'nativeBinding'>;
-
-/** An installation has the module here. A checkout has it in better-sqlite3's own folder. */
+/** An installation has the module here. */
 const INSTALLED = join(packageRoot, 'native/sqlite/build/better_sqlite3.node');
+/** A checkout has it in the package's folder. In a bundle, the package's code cannot find it there. */
+const IN_PACKAGE = join(packageRoot, 'node_modules/better-sqlite3/build/Release/better_sqlite3.node');
 const KEY = 'ostraka-sqlite';
 
-/** Returns the path at which an npm package builds its SQLite. In a bundle, the package's code cannot find it. */
-export const sqliteModulePath = (name: string): string =>
-  join(packageRoot, 'node_modules', name, 'build/Release/better_sqlite3.node');
-
 // Two copies of SQLite in one process do not see each other's locks, so the main thread chooses for all threads.
-if (isMainThread) {
-  setEnvironmentData(KEY, { nativeBinding: existsSync(INSTALLED) ? INSTALLED : sqliteModulePath('better-sqlite3') });
-}
+if (isMainThread) setEnvironmentData(KEY, { nativeBinding: existsSync(INSTALLED) ? INSTALLED : IN_PACKAGE });
 
-/**
- * The native SQLite module that the main thread has chosen for all threads. Undefined in a thread that the daemon of an
- * earlier release has started after an upgrade.
- */
-export const binding = getEnvironmentData(KEY) as Binding | undefined;
+/** Opens a file with the native module that the main thread has chosen. */
+export function openWithLibrary(path: string, options?: Database.Options): Database.Database {
+  const binding = getEnvironmentData(KEY) as Pick<Database.Options, 'nativeBinding'>;
+  return new Database(path, { ...options, ...binding });
+}
 
 type Open = (path: string, options?: Database.Options) => Pick<Database.Database, 'pragma' | 'close'>;
 
 /** Returns true if this SQLite can encrypt. One without a cipher ignores a key, and would write plain text (I13). */
-export function hasCipher(open: Open): boolean {
+function hasCipher(open: Open): boolean {
   const db = open(':memory:');
   const cipher = db.pragma('cipher', { simple: true });
   db.close();

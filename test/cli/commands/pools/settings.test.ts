@@ -25,12 +25,12 @@ t.test('settings of an unmounted pool travel with its disks', async (t) => {
   );
 
   for (const path of paths.slice(1)) await rename(path, `${path}.away`);
-  t.match(await settings('snapshot-keep=3'), {
+  t.match(await settings('index-backup-keep=3'), {
     code: 0,
     stderr: /could not be stored on the disks: .*only in this machine's pool definition/,
   });
   await rename(place.at('d1'), place.at('d1.away'));
-  t.match(await settings('snapshot-keep'), { code: 0, stdout: /^3\n$/, stderr: /could not be read from the disks/ });
+  t.match(await settings('index-backup-keep'), { code: 0, stdout: /^3\n$/, stderr: /could not be read from the disks/ });
   for (const path of paths) await rename(`${path}.away`, path);
   t.equal((await settings('index-backup-keep')).stdout, '3\n');
 
@@ -46,11 +46,10 @@ t.test('settings of an unmounted pool travel with its disks', async (t) => {
   t.match(JSON.parse((await settings('--json')).stdout), {
     durability: 'interval',
     'upload-memory': '32MiB',
-    'snapshot-keep': '3',
+    'index-backup-keep': '3',
   });
-  t.same(JSON.parse((await settings('index-backup-interval=2h', 'snapshot-interval', '--json')).stdout), {
+  t.same(JSON.parse((await settings('index-backup-interval=2h', '--json')).stdout), {
     'index-backup-interval': '2h',
-    'snapshot-interval': '2h',
     snapshot_interval_ms: 7_200_000,
   });
 });

@@ -19,11 +19,11 @@ t.test('a stopped node counts with the release that it last ran', { skip }, asyn
   const partition = await TestPartition.create(t, etcd);
   const { kv, name, stores } = partition;
   await createConfig(kv, { name, partitions: 1, leaseSeconds: 60, encrypted: false }, systemRandom);
-  await registerNode(kv, 'h1', { id: newUuid(systemRandom), host: '127.0.0.1', port: 1 });
+  await registerNode(kv, 'h1', { id: newUuid(systemRandom), host: '127.0.0.1', port: 1, features: ['s3'] });
   const pool = await partition.lead('a');
   const gain = (feature: 'outbox'): Promise<void> =>
     pool.namespace.objects.changes.first(feature, async () => undefined);
-  await putObject(pool, 'key', Buffer.from('Release 0.2.0 knows S3.'));
+  await putObject(pool, 'key', Buffer.from('The node knows S3.'));
   await t.rejects(gain('outbox'), { code: 'EBUSY', message: /"outbox": h1 \(stopped\)/ });
   await t.rejects(pool.secrets.seal('secret'), /"sealed-secrets": h1/);
   const { superblocks } = await surveyPartition(stores.connect, [partition.store(1).address]);
@@ -40,7 +40,7 @@ t.test('after the loss of etcd, older nodes have a day to join again', { skip },
   const partition = await TestPartition.create(t, etcd);
   const { kv, name, stores, log } = partition;
   await createConfig(kv, { name, partitions: 1, leaseSeconds: 60, encrypted: false }, systemRandom);
-  await registerNode(kv, 'h1', { id: newUuid(systemRandom), host: '127.0.0.1', port: 1 });
+  await registerNode(kv, 'h1', { id: newUuid(systemRandom), host: '127.0.0.1', port: 1, features: ['s3'] });
   await (await partition.lead('a')).close();
   await kv.transact([], [{ delete: 'a', end: 'z' }]);
   const options = { name, kv, log, connect: stores.connect, progress: () => undefined, unlock: async () => undefined };
@@ -50,8 +50,6 @@ t.test('after the loss of etcd, older nodes have a day to join again', { skip },
   const { secrets, namespace } = await partition.lead('a');
   const seals = async (): Promise<boolean> => (await secrets.sealer())('secret') !== 'secret';
   t.notOk(await seals());
-  const { superblocks } = await surveyPartition(stores.connect, [partition.store(1).address]);
-  t.notMatch(superblocks.flatMap(({ features }) => features).join(), /incremental/);
   await t.resolves(
     namespace.objects.changes.first('lost-data', async () => undefined),
     'the operator need not wait',
