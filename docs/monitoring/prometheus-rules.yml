@@ -205,7 +205,7 @@ groups:
           severity: critical
         annotations:
           summary: 'Cluster {{ $labels.pool }} fails some requests.'
-          description: 'Run "ostraka status {{ $labels.pool }} --all" for the cause and the remedy.'
+          description: 'Run "ostraka status {{ $labels.pool }}" for the cause and the remedy.'
       - alert: OstrakaClusterDegraded
         expr: min without (instance, health) (ostraka_cluster_health{health="good"}) == 0
         for: 5m
@@ -213,7 +213,7 @@ groups:
           severity: warning
         annotations:
           summary: 'Cluster {{ $labels.pool }} needs attention.'
-          description: 'Run "ostraka status {{ $labels.pool }} --all" for the cause and the remedy.'
+          description: 'Run "ostraka status {{ $labels.pool }}" for the cause and the remedy.'
       - alert: OstrakaClusterSpaceLow
         expr: min without (instance) (ostraka_cluster_free_bytes / ostraka_cluster_usable_bytes) < 0.1
         for: 15m

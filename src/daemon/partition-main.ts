@@ -174,7 +174,7 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
     log,
     environment,
     front,
-    templatesOf: (pool) => createTemplates(pool, front),
+    templatesOf: (pool) => createTemplates(pool, front.partition),
     sharedS3Settings: () => ({ workers, ...withSharedSettings(UNUSED_ADDRESS, view.registry) }),
     mountpoint: undefined,
     work: SERVE,

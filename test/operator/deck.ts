@@ -49,7 +49,6 @@ export const exemptions: readonly Exemption[] = [
   },
   {
     operations: [
-      'cluster-scope-set',
       'snapshot-schedule-default',
       'alert-add-all',
       'alert-set-all',

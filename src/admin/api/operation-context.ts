@@ -35,7 +35,6 @@ import type { NewDisk } from '../../pool/members/membership-changer.js';
 import type { Pool } from '../../pool/pool.js';
 import type { TargetService } from '../../copies/targets/target-service.js';
 import type { Tasks } from './paged-task.js';
-import type { ClusterNameScope } from '../../pool/config/cluster-settings.js';
 import type { BucketLayout } from '../../base/data/bucket-layout.js';
 import type { PartitionsPage } from './partitions-page.js';
 
@@ -128,10 +127,7 @@ export interface ServerControl {
 
 /** All partitions and nodes of a cluster, as any node reaches them. */
 export interface WholeCluster extends ReceiverStore {
-  /** Changes what the cluster's name stands for, if `wanted` is given. */
-  scope(
-    wanted: ClusterNameScope | undefined,
-  ): Promise<{ cluster: string; partitions: number; scope: ClusterNameScope; fans_out: true }>;
+  partitions(): { cluster: string; partitions: number };
   readonly tasks: { more(connection: AbortSignal): Promise<PartitionsPage> };
   status(): Promise<Whole.ClusterStatus>;
   audit(request: Whole.ClusterAuditRequest): Promise<Whole.ClusterAudit>;

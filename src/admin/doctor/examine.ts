@@ -429,7 +429,7 @@ function keyFile(evidence: DoctorEvidence, { name, key_file: file }: BackupRepor
 
 function alerts({ status, now, receivers, ...evidence }: DoctorEvidence): Verdict {
   const cluster = status.cluster?.name ?? evidence.cluster?.name;
-  const owner = cluster === undefined ? status.pool : `${cluster} --all`;
+  const owner = cluster ?? status.pool;
   if (typeof receivers === 'string') {
     return open('unknown', `The alert receivers cannot be read: ${receivers}.`, `alert list ${owner}`);
   }

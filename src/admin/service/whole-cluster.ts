@@ -1,7 +1,7 @@
 /** The operations that cover all partitions and nodes of a cluster. The node that is asked gathers the answer. */
 import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
-import { about, count, flag, integer, text } from '../../base/data/schemas.js';
+import { about, count, integer, text } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
 import { partitionsPageSchema } from '../api/partitions-page.js';
 import { partitionSteps } from '../api/reach.js';
@@ -19,7 +19,6 @@ import { PERIODS } from '../../pool/jobs/snapshot-schedule.js';
 import { SCHEDULE_COUNT_MAX } from '../../pool/limits.js';
 import type { ControlService, WholeCluster } from '../api/operation-context.js';
 import { declaring } from '../api/operation.js';
-import { SCOPES } from '../../pool/config/cluster-settings.js';
 import { receiverChangeEdit, receiverChangeSchema } from '../monitoring/alerts/receiver-change.js';
 
 const clusterOperation = declaring<ControlService, { readonly on: 'service'; readonly anyNode: true }>({
@@ -28,34 +27,16 @@ const clusterOperation = declaring<ControlService, { readonly on: 'service'; rea
 });
 const clusterOf = ({ whole }: ControlService): WholeCluster => whole ?? refuse('EINVAL', 'the pool is not a cluster');
 
-const scope = about('The name stands for `all` partitions, or for `one`, which is partition 0.', v.picklist(SCOPES));
-const scopeSchema = v.object({
-  cluster: text,
-  partitions: count,
-  scope,
-  fans_out: about('It is always true: the node knows the field `all_partitions`.', v.optional(flag)),
-});
-
 export const wholeClusterOperations = [
   clusterOperation({
-    name: 'cluster-scope',
-    summary: "Report the number of a cluster's partitions, and what its name stands for",
+    name: 'cluster-partitions',
+    summary: 'Report the name of a cluster, and the number of its partitions',
     access: 'console',
     anyToken: true,
     changes: false,
     request: {},
-    answer: scopeSchema,
-    run: (service) => clusterOf(service).scope(undefined),
-  }),
-  clusterOperation({
-    name: 'cluster-scope-set',
-    summary: "Change what a cluster's name stands for",
-    access: 'token',
-    changes: true,
-    request: { scope },
-    answer: scopeSchema,
-    audit: { fields: ['scope'] },
-    run: (service, request) => clusterOf(service).scope(request.scope),
+    answer: v.object({ cluster: text, partitions: count }),
+    run: (service) => clusterOf(service).partitions(),
   }),
   clusterOperation({
     name: 'partitions-more',

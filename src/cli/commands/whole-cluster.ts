@@ -1,5 +1,5 @@
 /**
- * What the commands with `--all` share. They name each node or partition that gave no answer, and then exit with 1
+ * What the commands that ask all nodes share. They name each node or partition that gave no answer, and then exit with 1
  * (I8).
  */
 import type { DaemonClient } from '../../admin/operations.js';
@@ -13,13 +13,9 @@ import { exitCodes } from '../shared/exit-codes.js';
 import type { Output } from '../shared/output.js';
 import { refuseValue } from '../shared/parameters.js';
 
-export const ALL_PARTITIONS = { '--all': { about: 'in a cluster: all partitions', meansCluster: true } } as const;
-
-export const ALL_NODES = {
-  '--all': { about: 'in a cluster: all partitions, on all nodes', meansCluster: true },
+export const ON_ALL_NODES = {
   '--partition <NUMBER>': {
     about: 'in a cluster: this partition, on all nodes',
-    conflicts: ['all'],
     parse: (text: string, option: string): number =>
       parseCount(text) ?? refuseValue(option, text, 'Partitions are numbered from 0.'),
   },
@@ -45,14 +41,12 @@ export async function withCluster<T>(
 }
 
 /** Tells a person that the output covers only a part of a cluster. */
-export async function noteOwnPart({ folders, output, pool, remote, title }: CommandSession): Promise<void> {
+export async function noteOwnPart({ folders, output, pool, remote, title, whole }: CommandSession): Promise<void> {
   if (remote || output.wantsJson) return;
   const { cluster } = await readDefinition(folders, pool);
   if (cluster !== undefined) {
-    output.note(
-      `This is partition ${cluster.partition} on this node. ` +
-        `For the whole cluster: ostraka ${title} ${cluster.name} --all`,
-    );
+    const part = `This is partition ${cluster.partition} on this node.`;
+    output.note(whole === undefined ? `${part} For the whole cluster: ostraka ${title} ${cluster.name}` : part);
   }
 }
 

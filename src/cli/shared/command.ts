@@ -12,7 +12,7 @@ import type { CommandContext } from './context.js';
 import { failsCheck } from './exit-codes.js';
 import type { Output } from './output.js';
 import type { ClusterName, Given, CommandParameter, Takes } from './parameters.js';
-import { type Cluster, type PartitionChoice, firstPartition, resolveReach, scopedClient } from './partitions.js';
+import { type Cluster, firstPartition, resolveReach, scopedClient } from './partitions.js';
 import { resolveArguments } from './pool-arguments.js';
 import { runInTurns, splitIntoTurns, watchOptions } from './repetitions.js';
 import { expandHome, takesPath } from '../input/typed-paths.js';
@@ -157,7 +157,7 @@ function declaring(worksRemotely: boolean) {
       (run: Action<T>): Declared =>
       (parent, context, hidden) => {
         const added = addCommand(parent, names, description, help, hidden);
-        const parameters = addParameters(added, takes, declared, worksRemotely);
+        const parameters = addParameters(added, takes, worksRemotely);
         declaredParameters.set(added, parameters);
         watchOptions(added);
         return added.action(async () => {
@@ -177,8 +177,8 @@ interface Invocation {
   readonly session: CommandSession;
   /** The values for each run. There are several only if an option with `repetition: 'each'` was repeated. */
   readonly turns: readonly Record<string, unknown>[];
-  /** Undefined if the command names no pool, or the store of a host. */
-  readonly choice: PartitionChoice | undefined;
+  /** False for `NAME.0`. Undefined if the command names no pool, or the store of a host. */
+  readonly isPlainName: boolean | undefined;
 }
 
 function runTurns<T extends Takes>(
@@ -200,22 +200,21 @@ async function runAction<T extends Takes>(
   action: Action<T>,
   session: CommandSession,
   given: Record<string, unknown>,
-  { choice }: Invocation,
+  { isPlainName }: Invocation,
   meaning: ClusterName | undefined,
 ): Promise<unknown> {
-  const takesCluster = choice !== undefined && meaning !== undefined && meaning !== 'first';
+  const takesCluster = isPlainName !== undefined && meaning !== undefined && meaning !== 'first';
   const reach = takesCluster
-    ? await resolveReach(session, meaning, choice).catch(failsCheck(given.check === true))
+    ? await resolveReach(session, meaning, isPlainName).catch(failsCheck(given.check === true))
     : {};
   const own = createSession({ ...session, ...reach });
-  const impliesAll = choice?.allOption === undefined && reach.partitions === 'all' && given.partition === undefined;
-  return action(own, (impliesAll ? { ...given, all: true } : given) as Given<T>).finally(() => {
+  return action(own, given as Given<T>).finally(() => {
     // The next run must not ask for the key again.
     if (own.unlocked !== undefined) session.unlocked = own.unlocked;
   });
 }
 
-function addParameters(to: Command, takes: Takes, meaning: ClusterName | undefined, worksRemotely: boolean): Added[] {
+function addParameters(to: Command, takes: Takes, worksRemotely: boolean): Added[] {
   const parameters = Object.entries(takes).map(([spelling, each]) => {
     const parameter: CommandParameter = typeof each === 'string' ? { about: each } : each;
     return {
@@ -230,11 +229,6 @@ function addParameters(to: Command, takes: Takes, meaning: ClusterName | undefin
       to.addOption(new Option(flags, about).hideHelp(hides));
     }
   };
-  if (parameters.some(({ key }) => key === 'pool') && meaning !== 'first') {
-    const isShown = meaning === 'whole';
-    addUnlessOwn('--all', 'in a cluster: all partitions', !isShown);
-    addUnlessOwn('--all-partitions', 'in a cluster: all partitions', !isShown || !allHasOtherMeaning(parameters));
-  }
   addUnlessOwn('--json', 'print JSON', false);
   addUnlessOwn('--key-file <FILE>', KEY_FILE_HELP, NEEDS_NO_KEY.test(titleOf(to)));
   addUnlessOwn('--endpoint <URL>', 'administer another machine', !worksRemotely);
@@ -370,13 +364,6 @@ function parseValues(
   return given;
 }
 
-const allHasOtherMeaning = (parameters: readonly Added[]): boolean =>
-  parameters.some(({ name, meansCluster }) => name === '--all' && meansCluster !== true);
-
-function wantsAllPartitions(parameters: readonly Added[], options: Options): boolean {
-  return options.allPartitions === true || (options.all === true && !allHasOtherMeaning(parameters));
-}
-
 /** Checks and converts the command line. A command that refuses `--endpoint` has touched nothing by then. */
 async function begin(
   context: CommandContext,
@@ -408,7 +395,7 @@ async function begin(
   const typedPool = values[poolPlace];
   const store = await hostStoreOf(context, endpoint, typedPool);
   if (store !== undefined) {
-    if (!worksRemotely || wantsAllPartitions(parameters, options)) {
+    if (!worksRemotely) {
       usage(`this does not work on the store of a host, as ${String(typedPool)} is`);
     }
     refuseLocalOptions(parameters, options, usage, 'the store of a host');
@@ -432,16 +419,7 @@ async function begin(
   const session = createSession({ ...context, ...named, folders, remote, keyFile, usage });
 
   const namesPool = store === undefined && pool !== '';
-  const isPlainName = typedPool === pool || isClusterMount;
-  return { session, turns, choice: namesPool ? readChoice(parameters, options, isPlainName) : undefined };
-}
-
-function readChoice(parameters: readonly Added[], options: Options, isPlainName: boolean): PartitionChoice {
-  const hasOwnAll = parameters.some(({ meansCluster }) => meansCluster === true);
-  const spelling = allHasOtherMeaning(parameters) ? '--all-partitions' : '--all';
-  const allOption = hasOwnAll ? undefined : spelling;
-  if (wantsAllPartitions(parameters, options)) return { asked: 'all', allOption };
-  return { asked: isPlainName ? 'name' : 'one', allOption };
+  return { session, turns, isPlainName: namesPool ? typedPool === pool || isClusterMount : undefined };
 }
 
 export function createSession(

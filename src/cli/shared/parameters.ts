@@ -44,8 +44,6 @@ export interface CommandParameter {
   readonly replacesPath?: true;
   /** What the name of a cluster means with this option, if that differs from its usual meaning. */
   readonly clusterName?: ClusterName;
-  /** Set if the option is the command's own `--all`, which the name of a cluster implies. */
-  readonly meansCluster?: true;
 }
 
 /** Maps each spelling, such as `<USER>`, `[FILE]` or `--dry-run`, to its description or its details. */

@@ -1,7 +1,4 @@
-/**
- * Decides which partitions of a cluster a command covers. `NAME.N` is one partition. The name alone stands for all of
- * them in a cluster of the scope "all", and otherwise for partition 0 unless the command has `--all`.
- */
+/** Decides which partitions of a cluster a command covers. The name alone stands for all, and `NAME.N` for one. */
 import type { DaemonClient } from '../../admin/operations.js';
 import { refuse } from '../../base/errors.js';
 import { ignoreCodes, ignoreReportedElsewhere } from '../../base/expected-errors.js';
@@ -27,14 +24,14 @@ const WORKS_WITHOUT_NODE = /^(status|events|audit|alert|settings)\b/;
  * Ignores that the pool is no cluster (EINVAL), or that the caller may not ask (EACCES). After any other failure, a
  * command for the whole cluster would run for partition 0 alone.
  */
-export const ignoreNoScope = ignoreCodes('EINVAL', 'EACCES');
+export const ignoreNoCluster = ignoreCodes('EINVAL', 'EACCES');
 
 /** What a command knows of the cluster to which its pool belongs. */
 export interface Cluster {
   readonly cluster: string;
   readonly partitions: number;
-  /** Whether the cluster's name stands for all partitions or for one. Unknown while the node is not running. */
-  readonly scope: 'all' | 'one' | 'unknown';
+  /** Set if the node gives no answer. */
+  readonly isDown?: true;
 }
 
 /** Returns the cluster that the pool's definition on this machine names. */
@@ -54,17 +51,17 @@ async function clusterOf(
   pool: string | undefined,
 ): Promise<Cluster | undefined> {
   const { remote } = context;
-  const ignore = remote === undefined && WORKS_WITHOUT_NODE.test(title) ? ignoreReportedElsewhere : ignoreNoScope;
-  if (remote !== undefined) return remote(pool).request({ verb: 'cluster-scope' }).catch(ignore);
+  const ignore = remote === undefined && WORKS_WITHOUT_NODE.test(title) ? ignoreReportedElsewhere : ignoreNoCluster;
+  if (remote !== undefined) return remote(pool).request({ verb: 'cluster-partitions' }).catch(ignore);
 
   const cluster = await definedCluster(context, pool);
   if (cluster === undefined) return undefined;
-  const answer = await askDaemon(context, cluster, { verb: 'cluster-scope' }).catch(ignore);
+  const answer = await askDaemon(context, cluster, { verb: 'cluster-partitions' }).catch(ignore);
   if (answer !== undefined) return answer;
 
   for (let partitions = 1; ; partitions++) {
     const clusterOfNext = await definedCluster(context, partitionName(cluster, partitions));
-    if (clusterOfNext !== cluster) return { cluster, partitions, scope: 'unknown' };
+    if (clusterOfNext !== cluster) return { cluster, partitions, isDown: true };
   }
 }
 
@@ -93,27 +90,8 @@ export async function firstPartition(
 export interface Reach {
   /** The cluster, if the command covers all its partitions. */
   readonly whole?: Cluster;
-  /** What a definition says of its partitions. Without it, the daemon goes by the scope. */
+  /** What a definition says of its partitions. Without it, the daemon goes by the name of its pool. */
   readonly partitions?: 'all' | 'one';
-}
-
-/** How a command line names the partitions of a cluster. */
-export interface PartitionChoice {
-  /** The option for `all` partitions, the plain `name` of a pool, or another spelling, which means `one`. */
-  readonly asked: 'all' | 'name' | 'one';
-  /** The spelling of that option. It is undefined if the command has an `--all` of its own, and says what it covers. */
-  readonly allOption: string | undefined;
-}
-
-/** The one rule by which the name of a cluster stands for all of its partitions. */
-function meansAllPartitions({ scope }: Cluster, { asked }: PartitionChoice): boolean {
-  return asked === 'all' || (asked === 'name' && scope === 'all');
-}
-
-/** @throws OperatingError EINVAL */
-function refuseAll(pool: string, found: Cluster | undefined): never {
-  if (found === undefined) refuse('EINVAL', `pool "${pool}" is not a cluster`, 'Leave out --all.');
-  refuse('EINVAL', `pool "${pool}" is only one partition`, `Give the name of its cluster, "${found.cluster}".`);
 }
 
 /** @throws OperatingError EINVAL if the cluster has several partitions */
@@ -126,34 +104,22 @@ export function refuseSeveral(title: string, { cluster, partitions }: Cluster): 
   );
 }
 
-/** Returns the note for a command that covers only partition 0, although it names the cluster. */
-function firstOnlyText({ cluster, partitions, scope }: Cluster, meaning: ClusterName, allOption: string): string {
-  const subject = scope === 'one' ? 'This' : 'The node is not running, so this';
-  const advice = meaning === 'refused' ? `The others are ${cluster}.1 and so on` : `For all of them, add ${allOption}`;
-  return `${subject} covers only partition 0 of ${partitions}. ${advice}.`;
-}
-
-/** Decides which partitions a command covers. @throws OperatingError EINVAL if it cannot cover those that it names */
+/**
+ * Decides which partitions a command covers.
+ * @param isPlainName false if the pool was named as `NAME.0`, or by the mount of that partition
+ * @throws OperatingError EINVAL if the command cannot cover those that it names
+ */
 export async function resolveReach(
   context: CommandContext & { readonly title: string; readonly pool: string },
   meaning: Exclude<ClusterName, 'first'>,
-  choice: PartitionChoice,
+  isPlainName: boolean,
 ): Promise<Reach> {
   const { title, pool } = context;
-  const { asked, allOption } = choice;
-  if (asked === 'all' && allOption === undefined) return { partitions: 'all' };
   const found = await clusterOf(context, title, pool);
-  if (found?.cluster !== pool) return asked === 'all' ? refuseAll(pool, found) : {};
-
-  const hasSeveral = found.partitions > 1;
-  if (meansAllPartitions(found, choice)) {
-    if (meaning === 'refused') refuseSeveral(title, found);
-    return { whole: found, partitions: 'all' };
-  }
-  if (asked === 'name' && hasSeveral && allOption !== undefined) {
-    context.output.note(firstOnlyText(found, meaning, allOption));
-  }
-  return found.scope === 'all' ? { partitions: 'one' } : {};
+  if (found?.cluster !== pool) return {};
+  if (!isPlainName) return { partitions: 'one' };
+  if (meaning === 'refused') refuseSeveral(title, found);
+  return { whole: found, partitions: 'all' };
 }
 
 /** Returns a client whose requests for definitions name their partitions. */

@@ -16,7 +16,6 @@ import { readPartition } from '../node/partition/read-partition.js';
 import { activeHosts, type HostList, hostNamed, type HostRecord, type Hosts, presentHosts } from '../registry/hosts.js';
 import { encodeRegistryRecord } from '../registry/records.js';
 import { findRegistry, readRegistry } from '../registry/registry.js';
-import { putScope } from '../registry/scope.js';
 import { createCluster } from '../node/membership.js';
 import { checkPorts } from './machine/admission.js';
 import type { HostConnection, Waiting } from './machine/connection.js';
@@ -49,7 +48,7 @@ function recordOf({ id, name, host, port, secret, zone }: Host, { code, disks }:
 }
 
 function putFirstList(connection: HostConnection, list: HostList, slots?: ClusterSlots): Promise<void> {
-  const puts: KeyValueOperation[] = [{ put: HOSTS_KEY, value: encodeRegistryRecord(list) }, putScope('all')];
+  const puts: KeyValueOperation[] = [{ put: HOSTS_KEY, value: encodeRegistryRecord(list) }];
   if (slots !== undefined) puts.push(putFirstSlots(slots));
   return connection.until(async () => {
     await connection.kv.transact([{ key: HOSTS_KEY, createRevision: 0 }], puts);

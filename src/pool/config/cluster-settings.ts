@@ -51,7 +51,3 @@ export function nodeNotRunning(pool: string, { name, etcd }: ClusterSettings): O
     hint: `Start it with: ostraka ${start} ${name}`,
   });
 }
-
-/** What the name of a cluster stands for in a command: all of its partitions, or partition 0 alone. */
-export const SCOPES = ['all', 'one'] as const;
-export type ClusterNameScope = (typeof SCOPES)[number];

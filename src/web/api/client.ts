@@ -257,11 +257,11 @@ export function createControl(options: Pick<RequestOptions, 'headers' | 'signal'
 /** Sends a request of the control protocol. Only the operator may. */
 export const control = createControl({});
 
-/** Whether the pool is a cluster whose name stands for all its partitions. */
-export async function meansAllPartitions(): Promise<boolean> {
+/** Whether the pool is a cluster with more than one partition. */
+export async function hasSeveralPartitions(): Promise<boolean> {
   if (!isCluster) return false;
-  const { scope, partitions } = await control({ verb: 'cluster-scope' });
-  return scope === 'all' && partitions > 1;
+  const { partitions } = await control({ verb: 'cluster-partitions' });
+  return partitions > 1;
 }
 
 /** Sends the requests of a paged task, which ends with `work`. */

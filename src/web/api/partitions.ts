@@ -3,7 +3,7 @@ import type { PartitionStep } from '../../admin/api/partitions-page.js';
 import type { AnswerOf, ControlRequest } from '../../admin/operations.js';
 import { PartitionAnswers } from '../../admin/partition-answers.js';
 import { SUBCODES } from '../../base/subcodes.js';
-import { ApiError, control, type Control, meansAllPartitions, withTaskConnection } from './client.js';
+import { ApiError, control, type Control, hasSeveralPartitions, withTaskConnection } from './client.js';
 
 function answerIn({ answer, error }: PartitionStep): unknown {
   if (error !== undefined) throw new ApiError(error.code, error.message, 500, error.hint, error.subcode);
@@ -18,7 +18,7 @@ export async function inAllPartitions<T>(
   request: ControlRequest,
   work: (control: Control, partition?: number) => Promise<T>,
 ): Promise<T[]> {
-  if (!(await meansAllPartitions())) return [await withTaskConnection(work)];
+  if (!(await hasSeveralPartitions())) return [await withTaskConnection(work)];
   const results = new Map<number, T>();
   const failures = new Map<number, string>();
   let absence: ApiError | undefined;
@@ -51,7 +51,7 @@ export async function inAllPartitions<T>(
 
 /** Sends a request to all partitions, and resolves with the first answer. The operation must have no steps. */
 export async function controlAll<R extends ControlRequest>(request: R): Promise<AnswerOf<R['verb']>> {
-  if (!(await meansAllPartitions())) return control(request);
+  if (!(await hasSeveralPartitions())) return control(request);
   const [first] = await inAllPartitions(request, (own) => own(request));
   return first as AnswerOf<R['verb']>;
 }

@@ -1,7 +1,7 @@
 /** The dialogs that restore from a snapshot. */
 import { useState } from 'preact/hooks';
 import type { OverwriteRule } from '../../engine/namespace/api/undo.js';
-import { meansAllPartitions } from '../api/client.js';
+import { hasSeveralPartitions } from '../api/client.js';
 import { startTask } from '../tasks/requests.js';
 import { FormDialog } from '../ui/dialog.js';
 import { Select, TextField } from '../ui/field.js';
@@ -41,7 +41,7 @@ async function restore(snapshot: string, path: BrowserPath, to: BrowserPath, ove
   const subject = path.length === 0 ? 'everything' : `"${shownName(path.at(-1) ?? '')}"`;
   const copy = overwrite === undefined ? ` as "${shownName(to.at(-1) ?? '')}"` : '';
   const title = `Restore of ${subject}${copy} from the snapshot "${snapshot}"`;
-  await startTask(title, request, (await meansAllPartitions()) ? 'all' : undefined);
+  await startTask(title, request, (await hasSeveralPartitions()) ? 'all' : undefined);
 }
 
 export function RestoreFileDialog({ item, onClose }: Pick<DialogProps, 'item' | 'onClose'>) {

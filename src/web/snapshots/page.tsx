@@ -2,7 +2,7 @@
 import { useState } from 'preact/hooks';
 import { taskPages } from '../../admin/paging.js';
 import type { ListedSnapshot } from '../../admin/snapshots/reports.js';
-import { meansAllPartitions } from '../api/client.js';
+import { hasSeveralPartitions } from '../api/client.js';
 import { controlAll, inAllPartitions } from '../api/partitions.js';
 import { listSnapshots } from '../api/snapshots.js';
 import { NameDialog, SNAPSHOT_DIALOG } from '../files/change-dialogs.js';
@@ -63,7 +63,7 @@ function columnsWith(sized: readonly ListedSnapshot[] = []): Column<ListedSnapsh
 
 async function remove(name: string, backup: string | undefined): Promise<void> {
   const ofBackup = backup === undefined ? '' : ` The next run of the backup "${backup}" must read all files again.`;
-  const reach = (await meansAllPartitions()) ? 'It is deleted in all partitions. ' : '';
+  const reach = (await hasSeveralPartitions()) ? 'It is deleted in all partitions. ' : '';
   const message = `${reach}Files that only this snapshot has are then gone for good.${ofBackup}`;
   const deletion = { verb: 'snapshot-delete', name } as const;
   const run = () =>

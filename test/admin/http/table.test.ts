@@ -89,7 +89,7 @@ t.test('each operation is refused without a token, and with an unknown or expire
 t.test('each operation is refused out of scope', async (t) => {
   t.same(
     await refusing(await rig.token('other', { scope: ['greet'] }), 403),
-    names.filter((name) => name !== 'cluster-scope' && name !== 'partitions-more'),
+    names.filter((name) => name !== 'cluster-partitions' && name !== 'partitions-more'),
   );
   const token = await rig.token('some', { scope: ['token-*', 'lock-set', 'stop'] });
   const among = ['stop', 'stop-progress', 'lock-set', 'lock-tree', 'lock-show', 'token-list', 'token-create'];

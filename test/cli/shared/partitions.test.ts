@@ -21,9 +21,9 @@ t.test('the exit code', async (t) => {
 
 t.test('a cluster that gives no answer does not pass for a single pool', async (t) => {
   const reachAfter = (code: ErrnoName, title: string, subcode?: string): Promise<unknown> => {
-    const client = { request: () => Promise.reject(new OperatingError(code, 'no scope', { subcode })) };
+    const client = { request: () => Promise.reject(new OperatingError(code, 'no answer', { subcode })) };
     const context = { remote: () => client, title, pool: 'big' } as unknown as Parameters<typeof resolveReach>[0];
-    return resolveReach(context, 'whole', { asked: 'name', allOption: '--all' });
+    return resolveReach(context, 'whole', true);
   };
   await t.rejects(reachAfter('ENOTCONN', 'snapshot create'), { code: 'ENOTCONN' });
   t.same(await reachAfter('EINVAL', 'snapshot create'), {}, 'a pool that is no cluster');

@@ -125,7 +125,7 @@ async function store({ pool, client }: S3Pool): Promise<void> {
   );
   for (const name of [mark('snapshot'), mark('deleted')]) await pool.ostraka(['snapshot', 'create', pool.name, name]);
   await pool.ostraka(['snapshot', 'delete', pool.name, mark('deleted')]);
-  await pool.ostraka(['index', 'snapshot', pool.name]);
+  await pool.ostraka(['index', 'backup', pool.name]);
   await pool.ostraka(['index', 'export', pool.name, join(pool.root, 'export')]);
 }
 

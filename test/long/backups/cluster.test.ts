@@ -7,7 +7,7 @@ import type { CopiesReport } from '../../../src/copies/backup/common/backup-repo
 import { environmentIn, killAllIn } from '../../data/disk/s3/test-store.js';
 import { TestSshd } from '../../copies/backup/ssh/sshd.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
-import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
+import { CLUSTER, FIRST, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { exists, TestPool, until } from '../../support/pool.js';
 import { describeTree, differences, randomFile } from '../../support/tree.js';
 import { copiesOf, isClean, reaches, skip, snapshotsOf } from './rig.js';
@@ -65,7 +65,7 @@ void t.test('a cluster sends and receives', { skip: skip || lacksEtcd() }, async
   await t.test('the schedule of a source follows a failover', async (t) => {
     await randomFile(join(b.mountpoint, 'sent', 'large'), FILE_BYTES);
     const to = `ssh://${TestSshd.HOST}/tank/copy`;
-    await a.json('backup', 'add', CLUSTER, 'vault', '--path', 'sent', '--to', to, '--every', '1m', '--limit', '2M');
+    await a.json('backup', 'add', FIRST, 'vault', '--path', 'sent', '--to', to, '--every', '1m', '--limit', '2M');
     const before = (await vault.status()).used_bytes;
     await until('a part has arrived', async () => (await vault.status()).used_bytes >= before + 8 * MiB, 120_000, 200);
     await killAllIn(b.folder);
@@ -73,14 +73,14 @@ void t.test('a cluster sends and receives', { skip: skip || lacksEtcd() }, async
     await a.leads();
     await until('the new leader has completed the copy', () => exists(vault.at('copy', 'large')), 300_000);
     await writeFile(join(a.mountpoint, 'sent', 'later'), 'later');
-    await a.json('backup', 'run', CLUSTER, 'vault');
+    await a.json('backup', 'run', FIRST, 'vault');
     t.same(differences(await describeTree(join(a.mountpoint, 'sent')), await describeTree(vault.at('copy'))), []);
-    t.match(await a.json<CopiesReport>('backup', 'list', CLUSTER), {
+    t.match(await a.json<CopiesReport>('backup', 'list', FIRST), {
       backups: [{ last_failure: null, last_good: { is_full: false } }],
     });
-    await a.json('backup', 'remove', CLUSTER, 'vault');
+    await a.json('backup', 'remove', FIRST, 'vault');
     t.notMatch(
-      JSON.stringify(await a.json('snapshot', 'list', CLUSTER)),
+      JSON.stringify(await a.json('snapshot', 'list', FIRST)),
       /backup-vault|receiving/,
       'no snapshot is left behind',
     );
@@ -88,12 +88,12 @@ void t.test('a cluster sends and receives', { skip: skip || lacksEtcd() }, async
 
   await t.test("a restore by address joins the partitions of a cluster's mirror", async (t) => {
     const address = `ssh://${TestSshd.HOST}/tank/whole`;
-    await a.json('backup', 'add', CLUSTER, 'whole', '--to', address, '--all');
-    await a.json('backup', 'run', CLUSTER, 'whole');
+    await a.json('backup', 'add', CLUSTER, 'whole', '--to', address);
+    await a.json('backup', 'run', FIRST, 'whole');
     await a.json('backup', 'restore', CLUSTER, '--from', address, '--path', 'sent/later', '--into', 'back');
     t.ok(await exists(join(a.mountpoint, 'back', 'later')));
 
-    const usedBytes = async (): Promise<number> => (await a.json<{ used_bytes: number }>('status', CLUSTER)).used_bytes;
+    const usedBytes = async (): Promise<number> => (await a.json<{ used_bytes: number }>('status', FIRST)).used_bytes;
     const before = await usedBytes();
     const slowly = ['--from', address, '--path', 'sent', '--into', 'resumed', '--limit', '1M'];
     const restoring = a.ostraka(['backup', 'restore', CLUSTER, ...slowly], true);
@@ -103,7 +103,7 @@ void t.test('a cluster sends and receives', { skip: skip || lacksEtcd() }, async
     const wanted = await describeTree(join(a.mountpoint, 'sent'));
     t.same(differences(wanted, await describeTree(join(a.mountpoint, 'resumed'))), []);
   });
-  t.match(await a.ostraka(['check', CLUSTER], true), { code: 0 });
+  t.match(await a.ostraka(['check', FIRST], true), { code: 0 });
   t.notMatch((await snapshotsOf(vault)).join(), /receiving/);
   await isClean(t, vault);
 });

@@ -22,7 +22,7 @@ t.test('most of a pool is converted, the pool is filled, and its index is lost',
   );
   for (const name of names) await writeFile(pool.at(name), content, { flush: true });
   await pool.ostraka(['class', 'define', pool.name, 'OTHER', '--code', '2+1']);
-  await pool.ostraka(['index', 'snapshot', pool.name]);
+  await pool.ostraka(['index', 'backup', pool.name]);
   await pool.ostraka(['class', 'set', pool.at('data'), 'OTHER', '--watch'], { limitMs: 400_000 });
 
   let written = 0;

@@ -21,8 +21,8 @@ t.test('a file that one node has applied holds on the other', { skip: lacksEtcd(
   const cluster = await EncryptedCluster.start(t);
   const file = join(t.testdir({ config: CONFIG, secret: 'dummy-secret' }), 'config');
   await cluster.json('one', 'snapshot', 'schedule', `${NAME}.0`, '--daily', '3');
-  t.match(await cluster.json('one', 'apply', NAME, file, '--all'), { changes: { length: 13 } });
-  t.match(await cluster.json('two', 'apply', NAME, file, '--all'), { changes: { length: 0 } });
+  t.match(await cluster.json('one', 'apply', NAME, file), { changes: { length: 13 } });
+  t.match(await cluster.json('two', 'apply', NAME, file), { changes: { length: 0 } });
   t.match(await cluster.json('two', 'snapshot', 'schedule', `${NAME}.1`), { daily: 3 });
   t.match(await cluster.json('two', 'settings', `${NAME}.1`), { 'scrub-interval': '9d' });
   const s3 = cluster.client('two', { accessKeyId: 'ann-key', secretAccessKey: 'dummy-secret' });
@@ -31,10 +31,10 @@ t.test('a file that one node has applied holds on the other', { skip: lacksEtcd(
   }
 
   await cluster.json('one', 'settings', `${NAME}.1`, 'scrub-interval=3d');
-  t.match(await cluster.json('two', 'apply', NAME, file, '--all'), { changes: { length: 1, 0: { state: 'drifted' } } });
-  const { text } = await cluster.json<{ text: string }>('two', 'config', 'export', NAME, '--all');
+  t.match(await cluster.json('two', 'apply', NAME, file), { changes: { length: 1, 0: { state: 'drifted' } } });
+  const { text } = await cluster.json<{ text: string }>('two', 'config', 'export', NAME);
   await writeFile(`${file}.exported`, text);
-  t.match(await cluster.json('one', 'apply', NAME, `${file}.exported`, '--all', '--dry-run'), {
+  t.match(await cluster.json('one', 'apply', NAME, `${file}.exported`, '--dry-run'), {
     changes: { length: 0 },
   });
 
@@ -44,9 +44,9 @@ t.test('a file that one node has applied holds on the other', { skip: lacksEtcd(
   t.match(await cluster.json('one', 'settings', `${NAME}.0`), { compression: 'off' });
 
   await writeFile(file, `${CONFIG.replace('  second:', '  third: {}\n  fourth: {}\n  second:')}`);
-  await cluster.json('one', 'apply', NAME, file, '--all');
+  await cluster.json('one', 'apply', NAME, file);
   await writeFile(file, 'buckets: { first: {} }');
-  t.match(await cluster.json('two', 'apply', NAME, file, '--all', '--prune'), {
+  t.match(await cluster.json('two', 'apply', NAME, file, '--prune'), {
     kept: { length: 1, 0: { subject: 'bucket "second"' } },
     failed: { length: 0 },
   });

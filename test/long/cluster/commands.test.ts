@@ -12,7 +12,7 @@ import {
 } from '@aws-sdk/client-s3';
 import t from 'tap';
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
-import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
+import { CLUSTER, FIRST, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { s3ClientOf } from '../../support/cluster/rig/load.js';
 import { environmentIn } from '../../data/disk/s3/test-store.js';
 import { mainProgram, until } from '../../support/pool.js';
@@ -23,7 +23,7 @@ import { cannotRun } from '../../posix/targets.js';
 import { testMountPaths } from './mount-paths.js';
 
 const WAIT_MS = 200_000;
-const POOLS = [CLUSTER, `${CLUSTER}.1`];
+const POOLS = [FIRST, `${CLUSTER}.1`];
 const BUCKETS = ['first', 'second'];
 const BODY = 'x'.repeat(300_000);
 
@@ -75,15 +75,15 @@ t.test('ordinary commands work on every node', async (t) => {
     t.equal(scrubs.filter(({ job }) => job !== null).length, 1, 'only the leader scrubs');
   }
   const live = { total: { live_bytes: BODY.length } };
-  t.match(await two.json('du', CLUSTER, '--all'), { partitions: [live, live] });
+  t.match(await two.json('du', CLUSTER), { partitions: [live, live] });
   for (const bucket of BUCKETS) {
     const once = (fields: object) => ({ partitions: { length: 1, 0: fields }, failed: { length: 0 } });
     const path = `/${bucket}/a`;
-    t.match(await one.json('snapshot', 'versions', CLUSTER, path, '--all'), once({ items: [{ snapshots: 1 }] }));
-    t.match(await two.json('snapshot', 'exclude', CLUSTER, `/${bucket}`, '--all'), once({ changed: true }));
-    t.match(await two.json('snapshot', 'include', CLUSTER, `/${bucket}`, '--all'), once({ changed: true }));
-    t.match(await one.json('snapshot', 'purge', CLUSTER, path, '--all', '--yes'), once({ snapshots: ['kept'] }));
-    t.match(await two.ostraka(['snapshot', 'purge', CLUSTER, path, '--all', '--yes'], true), { code: 3 });
+    t.match(await one.json('snapshot', 'versions', CLUSTER, path), once({ items: [{ snapshots: 1 }] }));
+    t.match(await two.json('snapshot', 'exclude', CLUSTER, `/${bucket}`), once({ changed: true }));
+    t.match(await two.json('snapshot', 'include', CLUSTER, `/${bucket}`), once({ changed: true }));
+    t.match(await one.json('snapshot', 'purge', CLUSTER, path, '--yes'), once({ snapshots: ['kept'] }));
+    t.match(await two.ostraka(['snapshot', 'purge', CLUSTER, path, '--yes'], true), { code: 3 });
   }
   t.match(await one.ostraka(['cluster', 'status', CLUSTER, '--check'], true), {
     code: 0,
@@ -102,10 +102,10 @@ t.test('one node deduplicates both partitions', async (t) => {
   for (const pool of POOLS) {
     t.match(await one.json('dedup', pool, '--path', '/', '--watch'), { job: { result: { freed_bytes: BODY.length } } });
   }
-  t.match(await two.json('status', CLUSTER, '--all'), {
+  t.match(await two.json('status', CLUSTER), {
     partitions: POOLS.map(() => ({ dedup_saved_bytes: BODY.length })),
   });
-  t.match((await two.ostraka(['status', CLUSTER, '--all'])).stdout, 'Shared data saves 586 KiB');
+  t.match((await two.ostraka(['status', CLUSTER])).stdout, 'Shared data saves 586 KiB');
 });
 
 t.test('commands take a path in a mount', { skip: await cannotRun() }, async (t) => {
@@ -117,7 +117,7 @@ t.test('commands take a path in a mount', { skip: await cannotRun() }, async (t)
 t.test('a change of the stores reaches every partition', async (t) => {
   const paths = async (pool: string) =>
     (await one.json<StatusReport>('status', pool)).disks.flatMap(({ role, path }) => (role === 'data' ? path : []));
-  const [old = ''] = await paths(CLUSTER);
+  const [old = ''] = await paths(FIRST);
   t.match(await two.ostraka(['disk', 'add', CLUSTER, two.mountpoint], true), { code: 2, stderr: /must be S3 stores/ });
   await two.ostraka([
     'disk',
@@ -144,7 +144,7 @@ t.test('the region is the same on all nodes', async (t) => {
   await one.ostraka(['s3', 'enable', CLUSTER, '--listen', new URL(one.endpoint).host, '--region', 'north']);
   await until(
     'the other node follows',
-    async () => (await two.json<StatusReport>('status', CLUSTER)).s3?.region === 'north',
+    async () => (await two.json<StatusReport>('status', FIRST)).s3?.region === 'north',
     WAIT_MS,
   );
   for (const Bucket of BUCKETS) {

@@ -133,21 +133,15 @@ t.test('the console of a cluster', { skip: lacksEtcd() }, async (t) => {
       refused.map((each) => each.status()),
       [401, 404, 404, 400],
     );
-    t.match(await cluster.json('two', 'audit', NAME, '--all', '--operation', 'file-upload'), [
+    t.match(await cluster.json('two', 'audit', NAME, '--operation', 'file-upload'), [
       { partition: 1, node: 'one', address: '127.0.0.1' },
     ]);
-    await page.getByRole('button', { name: 'More actions' }).click();
-    await page.getByText('Take a snapshot').click();
-    await page.getByRole('button', { name: 'Take it' }).click();
-    await page.getByText('was taken').waitFor();
-    t.match(await cluster.json('two', 'status', NAME, '--all'), { partitions: [{ snapshots: 0 }, { snapshots: 1 }] });
-    await cluster.json('two', 'cluster', 'scope', NAME, 'all');
     await page.getByRole('button', { name: 'More actions' }).click();
     await page.getByText('Take a snapshot').click();
     await page.getByRole('dialog').getByRole('textbox').fill('whole');
     await page.getByRole('button', { name: 'Take it' }).click();
     await page.getByText('"whole" was taken').waitFor();
-    t.match(await cluster.json('two', 'status', NAME), { partitions: [{ snapshots: 1 }, { snapshots: 2 }] });
+    t.match(await cluster.json('two', 'status', NAME), { partitions: [{ snapshots: 1 }, { snapshots: 1 }] });
     await page.getByLabel('Shown partition').selectOption('0');
     await page.getByRole('link', { name: 'first' }).waitFor();
     await visit(page, '#/access/audit');
@@ -160,13 +154,12 @@ t.test('the console of a cluster', { skip: lacksEtcd() }, async (t) => {
       'alert',
       'add',
       NAME,
-      '--all',
       '--webhook',
       `${leader}/secret-topic`,
       '--level',
       'critical',
     );
-    t.match(await cluster.json('one', 'alert', 'list', NAME, '--all'), [{ id: 1, receiver: `${leader}/…` }]);
+    t.match(await cluster.json('one', 'alert', 'list', NAME), [{ id: 1, receiver: `${leader}/…` }]);
     const stored = JSON.stringify(await cluster.etcd.etcdctl(['get', '--prefix', `/ostraka/${NAME}/registry/`]));
     t.match(stored, /settings\/alerts/);
     t.notMatch(stored, /secret-topic/);

@@ -6,7 +6,7 @@ import { CreateBucketCommand, DeleteObjectCommand, GetObjectCommand, PutObjectCo
 import t from 'tap';
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
-import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
+import { CLUSTER, FIRST, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { s3ClientOf } from '../../support/cluster/rig/load.js';
 import { until, type Teardown } from '../../support/pool.js';
 import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
@@ -60,26 +60,26 @@ void t.test('etcd is restored under running nodes, across a change of the leader
   await t.rejects(s3.has('early', 'old'), { name: 'ServiceUnavailable', message: /etcd was rolled back/ });
   await t.rejects(s3.has('late', 'new'), { name: 'ServiceUnavailable' });
   const problems = [{ code: 'etcd-rolled-back', message: /ostraka recover/ }];
-  t.match(await first.json<StatusReport>('status', CLUSTER), { health: 'failing', problems });
+  t.match(await first.json<StatusReport>('status', FIRST), { health: 'failing', problems });
   t.match((await second.ostraka(['cluster', 'status', CLUSTER])).stdout, /node1 +halted.*rolled back/s);
   t.same(await checkCodes(first), [7, 7]);
   await first.ostraka(['stop', CLUSTER]);
   t.match((await first.ostraka(['recover', CLUSTER, '--yes'], true)).stderr, /are running.*node2/s);
   await second.ostraka(['stop', CLUSTER]);
-  t.match((await first.ostraka(['check', CLUSTER, '--repair'], true)).stderr, /rolled back/);
+  t.match((await first.ostraka(['check', FIRST, '--repair'], true)).stderr, /rolled back/);
 
   // Both machines reboot.
   for (const { folder } of nodes) await rm(join(folder, 'state', 'working'), { recursive: true });
   const partition = { plan: { source: 'checkpoint' }, result: { lost_blob_count: 0, unknown_blobs: 0 } };
   t.match(await first.json('recover', CLUSTER, '--yes'), { rolled_back: true, partitions: [partition, partition] });
-  const listed = (await first.ostraka(['index', 'import', CLUSTER, 'checkpoint:'], true)).stderr;
+  const listed = (await first.ostraka(['index', 'import', FIRST, 'checkpoint:'], true)).stderr;
   const [, saved = ''] = /(0000\d{3}-\d{10})/.exec(listed) ?? [];
-  const imported = await first.json('index', 'import', CLUSTER, `checkpoint:${saved}`, '--yes');
+  const imported = await first.json('index', 'import', FIRST, `checkpoint:${saved}`, '--yes');
   t.match(imported, { result: { lost_blob_count: 0 } }, 'the last state before the recovery can be imported');
   for (const node of nodes) await node.ostraka(['serve', CLUSTER]);
   t.same([await s3.has('early', 'old'), await s3.has('early', 'new'), await s3.has('late', 'new')], [true, true, true]);
   await s3.put('late', 'newest');
-  for (const pool of [CLUSTER, `${CLUSTER}.1`]) t.match(await second.json('check', pool, '--data'), { total: 0 });
+  for (const pool of [FIRST, `${CLUSTER}.1`]) t.match(await second.json('check', pool, '--data'), { total: 0 });
 });
 
 void t.test('reads continue while etcd is full, and writes resume afterwards', options, async (t) => {
@@ -99,7 +99,7 @@ void t.test('reads continue while etcd is full, and writes resume afterwards', o
     t.ok(await s3.has(bucket, 'old'), 'a refused change is not visible');
     await t.rejects(s3.put(bucket, 'new'), { message: /quota \(NOSPACE\)/ });
   }
-  t.match(await first.json<StatusReport>('status', CLUSTER), {
+  t.match(await first.json<StatusReport>('status', FIRST), {
     health: 'failing',
     problems: [{ code: 'read-only', message: /NOSPACE/ }],
   });

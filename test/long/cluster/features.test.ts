@@ -8,7 +8,7 @@ import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
 import t, { type Test } from 'tap';
 import type { ShareReport } from '../../../src/admin/access/reports.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
-import { EncryptedCluster, NAME, NODES } from '../../support/cluster/encrypted-cluster.js';
+import { EncryptedCluster, NAME, FIRST, NODES } from '../../support/cluster/encrypted-cluster.js';
 import { bytesOf, codeOf } from '../../frontend/s3/operations/fixture.js';
 import { assuming, callSts } from '../../frontend/s3/sts/fixture.js';
 import type { BucketReport } from '../../../src/admin/buckets/reports.js';
@@ -121,14 +121,14 @@ t.test('the features of a pool work in a cluster', { skip: lacksEtcd() }, async 
   t.same(listed.map(({ partition }) => partition).sort(), [0, 1], 'each partition has one bucket');
   const checks = await Promise.all(BUCKETS.map((bucket) => useFeatures(follower, bucket, cluster.endpoints.two)));
   for (const check of checks) await check(t, follower);
-  for (const pool of [NAME, `${NAME}.1`]) await cluster.json('two', 'snapshot', 'create', pool, 'before');
+  for (const pool of [FIRST, `${NAME}.1`]) await cluster.json('two', 'snapshot', 'create', pool, 'before');
 
   const { failures, rounds } = await underLoad([leader, follower], async () => {
     for (const node of ['two', 'one', 'two'] as const) await cluster.move(node);
   });
   t.same(failures, [], `no request of ${rounds} rounds has failed`);
   for (const check of checks) await check(t, leader, true);
-  for (const pool of [NAME, `${NAME}.1`]) {
+  for (const pool of [FIRST, `${NAME}.1`]) {
     t.match(JSON.stringify(await cluster.json('one', 'snapshot', 'diff', pool, 'before')), /\/parts"/);
   }
 

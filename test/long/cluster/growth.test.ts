@@ -8,7 +8,7 @@ import type { BucketReport } from '../../../src/admin/buckets/reports.js';
 import { must } from '../../../src/base/assert.js';
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
-import { CLUSTER, loopbackCluster, LoopbackNode } from '../../support/cluster/loopback-cluster.js';
+import { CLUSTER, FIRST, loopbackCluster, LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { Writer } from '../../support/cluster/writer.js';
 import { TestPool, until } from '../../support/pool.js';
 import { Hook } from '../targets/rig.js';
@@ -39,10 +39,10 @@ void t.test('a cluster grows from one partition to three', { skip: lacksEtcd(), 
   await one.ostraka(['disk', 'add', CLUSTER, store.address('d'), '--zone', 'd']);
   await one.ostraka(['disk', 'replace', CLUSTER, '1', store.address('e'), '--watch']);
   await one.ostraka(['disk', 'remove', CLUSTER, '1'], true);
-  await one.ostraka(['quota', 'set', CLUSTER, '--user', 'writer', '--bytes', '1M']);
+  await one.ostraka(['quota', 'set', FIRST, '--user', 'writer', '--bytes', '1M']);
   await one.ostraka(['target', 'add', CLUSTER, 'hook', '--webhook', hook.url]);
-  await one.ostraka(['settings', CLUSTER, 'compression=zstd:7']);
-  await one.ostraka(['class', 'define', CLUSTER, 'ARCHIVE', '--code', '3+1']);
+  await one.ostraka(['settings', FIRST, 'compression=zstd:7']);
+  await one.ostraka(['class', 'define', FIRST, 'ARCHIVE', '--code', '3+1']);
 
   await t.test('the second one, under load', async (t) => {
     const failures = await writer.during(async () => {
@@ -61,7 +61,7 @@ void t.test('a cluster grows from one partition to three', { skip: lacksEtcd(), 
       t.equal((await writer.client.send(new ListBucketsCommand({}))).Buckets?.length, 3);
     }
     await t.rejects(one.ostraka(['bucket', 'create', `${CLUSTER}.1`, 'first']), /exists/);
-    t.same(await storesOf(`${CLUSTER}.1`), await storesOf(CLUSTER));
+    t.same(await storesOf(`${CLUSTER}.1`), await storesOf(FIRST));
     t.match((await one.ostraka(['settings', `${CLUSTER}.1`])).stdout, /zstd:7/);
     t.match((await one.ostraka(['class', 'list', `${CLUSTER}.1`])).stdout, /ARCHIVE/);
     await one.ostraka(['target', 'test', `${CLUSTER}.1`, 'hook']);
@@ -70,7 +70,7 @@ void t.test('a cluster grows from one partition to three', { skip: lacksEtcd(), 
       writer.client.send(new CopyObjectCommand({ Bucket, Key, CopySource: 'third/large' }));
     await copy('first', 'copy');
     for (const [pool, bucket] of [
-      [CLUSTER, 'first'],
+      [FIRST, 'first'],
       [`${CLUSTER}.1`, 'third'],
     ] as const) {
       await until(

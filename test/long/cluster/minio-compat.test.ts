@@ -1,7 +1,7 @@
 /** Tests that MinIO's defaults reach every node and every partition of a split bucket. */
 import t from 'tap';
 import { bytesOf, codeOf } from '../../frontend/s3/operations/fixture.js';
-import { EncryptedCluster, NAME } from '../../support/cluster/encrypted-cluster.js';
+import { EncryptedCluster, NAME, FIRST, } from '../../support/cluster/encrypted-cluster.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { until } from '../../support/pool.js';
 
@@ -25,7 +25,7 @@ t.test('a key with a leading slash goes to the partition of the key without it',
     );
   }
   await until('the router has it', async () => (await grants('/z').catch(() => 0)) === 2, LIMIT_MS);
-  t.match(await cluster.json('two', 'status', NAME), { s3: { compat: 'minio' } });
+  t.match(await cluster.json('two', 'status', FIRST), { s3: { compat: 'minio' } });
   await s3.putObject({ Bucket, Key: '/y', Body: bytesOf(3 << 20) });
   await s3.copyObject({ Bucket, Key: '/b', CopySource: `${Bucket}//y` });
   t.equal((await s3.headObject({ Bucket, Key: 'b' })).ContentLength, 3 << 20);

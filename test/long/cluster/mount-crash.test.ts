@@ -8,7 +8,7 @@ import { MiB } from '../../../src/base/limits.js';
 import { pattern } from '../../engine/namespace/fixture.js';
 import { cannotRun } from '../../posix/targets.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
-import { CLUSTER, loopbackCluster } from '../../support/cluster/loopback-cluster.js';
+import { CLUSTER, FIRST, loopbackCluster } from '../../support/cluster/loopback-cluster.js';
 import { pidsOf } from '../../support/janitor.js';
 import { until } from '../../support/pool.js';
 import { kill } from '../../support/run.js';
@@ -35,7 +35,7 @@ void t.test(
     const at = (name: string): string => join(node.mountpoint, name);
     await node.json('mount', CLUSTER, node.mountpoint);
     await writeFile(at('kept'), 'kept');
-    await node.ostraka(['snapshot', 'create', CLUSTER, 'before']);
+    await node.ostraka(['snapshot', 'create', FIRST, 'before']);
     const readers = await Promise.all(['kept', '.ostraka/snapshots/before/kept'].map((name) => open(at(name))));
     const log = await open(at('log'), 'a');
     const large = await open(at('large'), 'w');
@@ -69,7 +69,7 @@ void t.test(
     t.equal((await readdir(node.mountpoint)).length, 3 + done.directories);
     for (const reader of readers) t.equal(await reader.readFile('utf8').finally(() => reader.close()), 'kept');
     await node.ostraka(['unmount', CLUSTER]);
-    await node.ostraka(['check', CLUSTER, '--data']);
+    await node.ostraka(['check', FIRST, '--data']);
     const logs = await node.logs();
     t.equal(logs.match(/took over the mount/g)?.length, KILLS);
     t.notMatch(logs, /internal error/);

@@ -8,7 +8,7 @@ import { SESSION_MS } from '../../../src/cluster/files/limits.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { FileLoad, mountpointOf } from '../../support/cluster/files/file-load.js';
 import { FileProcess, lacksFileProcess } from '../../support/cluster/files/file-process.js';
-import { NAME, PORTS, Rig, type Host } from '../../support/cluster/rig/rig.js';
+import { NAME, FIRST, PORTS, Rig, type Host } from '../../support/cluster/rig/rig.js';
 import { pidsOf } from '../../support/janitor.js';
 import { until } from '../../support/pool.js';
 import { kill, run } from '../../support/run.js';
@@ -123,5 +123,5 @@ void t.test('three hosts with a mount each', { skip, timeout: 3_000_000 }, async
   const internalErrors = (await rig.logs()).filter((line) => line.includes('internal error'));
   t.same(internalErrors, []);
   await rig.healthy();
-  await rig.ostraka(rig.any(), 'check', NAME, '--data');
+  await rig.ostraka(rig.any(), 'check', FIRST, '--data');
 });

@@ -5,7 +5,7 @@ import { GetObjectCommand, PutObjectCommand, type S3Client } from '@aws-sdk/clie
 import type { Test } from 'tap';
 import type { BucketReport } from '../../../src/admin/buckets/reports.js';
 import { mountTable } from '../../../src/frontend/fuse/mount-table.js';
-import { CLUSTER, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
+import { CLUSTER, FIRST, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 
 const SECOND = `${CLUSTER}.1`;
 
@@ -44,7 +44,7 @@ export async function testMountPaths(t: Test, node: LoopbackNode, s3: S3Client):
     }
     for (const name of ['twin', 'shown']) await mkdir(at(name));
     await writeFile(at('twin/k'), 'old');
-    await node.ostraka(['snapshot', 'create', CLUSTER, 'paths', '--all']);
+    await node.ostraka(['snapshot', 'create', CLUSTER, 'paths']);
     await node.ostraka(['snapshot', 'restore', SECOND, 'paths', '/film', '--to', 'deep/er']);
     const { stdout } = await node.ostraka(['bucket', 'create', SECOND, 'shown', '--path', '/deep/er']);
     t.match(
@@ -52,21 +52,21 @@ export async function testMountPaths(t: Test, node: LoopbackNode, s3: S3Client):
       /directory \/deep\/er of partition near\.1\.\nA mount of cluster "near" shows it as \/shown@bucket/,
     );
     t.match(await node.json('where', at('twin/k')), { pool: CLUSTER });
-    t.match(await refusal('where', CLUSTER, at('film/k')), /no such file/, 'one partition shows no other buckets');
+    t.match(await refusal('where', FIRST, at('film/k')), /no such file/, 'one partition shows no other buckets');
     await node.ostraka(['unmount', node.mountpoint]);
   });
 
   await t.test("a path in the cluster's mount reaches its partition", async (t) => {
     t.equal(await mount(CLUSTER), CLUSTER);
-    t.match(await node.json('where', CLUSTER, at('film/k')), { pool: SECOND });
-    t.match(await node.json('where', CLUSTER, at('twin/k'), '--all'), only(0));
-    t.match(await node.json('lock', CLUSTER, at('twin@bucket/k'), '--all'), only(1, { path: '/twin/k' }));
+    t.match(await node.json('where', FIRST, at('film/k')), { pool: SECOND });
+    t.match(await node.json('where', CLUSTER, at('twin/k')), only(0));
+    t.match(await node.json('lock', CLUSTER, at('twin@bucket/k')), only(1, { path: '/twin/k' }));
     t.match(await node.json('lock', SECOND, at('shown@bucket/k')), { path: '/deep/er/k' });
-    t.match(await refusal('where', CLUSTER, at('film@bucket/k')), /no such file/);
-    t.match(await refusal('where', CLUSTER, at('deep/er/k'), '--all'), /no such file/);
+    t.match(await refusal('where', FIRST, at('film@bucket/k')), /no such file/);
+    t.match(await refusal('where', CLUSTER, at('deep/er/k')), /no such file/);
     t.match(await refusal('where', `${CLUSTER}.0`, at('film/k')), /is in partition near\.1, not in near\.0/);
     t.match(await node.json('versions', CLUSTER, at('twin@bucket/k')), { bucket: 'twin', key: 'k' });
-    t.match(await node.json('du', CLUSTER, node.mountpoint, '--all'), { partitions: { length: 2 } });
+    t.match(await node.json('du', CLUSTER, node.mountpoint), { partitions: { length: 2 } });
     t.match(await node.json('bucket', 'create', CLUSTER, 'plain', '--path', at('shown')), { path: '/shown' });
     t.match(await refusal('bucket', 'create', CLUSTER, 'inner', '--path', at('film')), /film/);
   });
@@ -75,10 +75,10 @@ export async function testMountPaths(t: Test, node: LoopbackNode, s3: S3Client):
     await put('twin', 'new');
     await writeFile(at('twin/k'), 'new');
     const contents = async () => [await readFile(at('twin/k'), 'utf8'), await get('twin')];
-    await node.ostraka(['snapshot', 'rollback', CLUSTER, 'paths', '--path', at('twin'), '--all', '--yes']);
+    await node.ostraka(['snapshot', 'rollback', CLUSTER, 'paths', '--path', at('twin'), '--yes']);
     t.same(await contents(), ['old', 'new']);
     await writeFile(at('twin/k'), 'new');
-    const restore = ['snapshot', 'restore', CLUSTER, 'paths', '--all'];
+    const restore = ['snapshot', 'restore', CLUSTER, 'paths'];
     await node.ostraka([...restore, at('twin@bucket/k')]);
     t.same(await contents(), ['new', 'old']);
     t.match(await refusal(...restore, at('film/k'), '--to', at('copy')), /different partitions/);
@@ -92,7 +92,7 @@ export async function testMountPaths(t: Test, node: LoopbackNode, s3: S3Client):
   });
 
   await t.test('backups take such paths, and nothing that must outlast the cluster lies in it', async (t) => {
-    const add = ['backup', 'add', CLUSTER, 'part', '--unencrypted', '--to'];
+    const add = ['backup', 'add', FIRST, 'part', '--unencrypted', '--to'];
     t.match(await refusal(...add, outside, '--exclude', at('twin@bucket/k')), /does not cover/);
     const paths = ['--path', at('twin@bucket'), '--exclude', at('twin@bucket/k')];
     t.match(await node.json(...add, outside, ...paths), { pool: SECOND, matches: [{ pattern: '/twin/k', count: 1 }] });
@@ -108,7 +108,7 @@ export async function testMountPaths(t: Test, node: LoopbackNode, s3: S3Client):
 
   await t.test('the mount of another partition needs no pool before a path', async (t) => {
     t.equal(await mount(SECOND), SECOND);
-    t.match(await node.json('where', CLUSTER, at('deep/er/k')), { pool: SECOND });
+    t.match(await node.json('where', FIRST, at('deep/er/k')), { pool: SECOND });
     t.match(await node.json('versions', at('twin/k')), { pool: SECOND, bucket: 'twin', key: 'k' });
     t.match(await node.json('share', at('twin/k'), '--user', 'admin'), { url: /\/twin\/k\?/ });
     t.match(await node.json('quota', 'set', at('deep'), '--bytes', '1G'), { path: '/deep' });

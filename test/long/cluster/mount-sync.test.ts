@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { cannotRun } from '../../posix/targets.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
-import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
+import { CLUSTER, FIRST, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { pidsOf } from '../../support/janitor.js';
 import { mapFile } from '../../support/mapped-file.js';
 import { until } from '../../support/pool.js';
@@ -39,12 +39,12 @@ void t.test('a mount on a node that does not lead', { skip, timeout: 900_000 }, 
     const mapped = await mapFile(t, at(b, 'locked'));
     await run('chattr', ['+i', at(a, 'locked')]);
     await mapped.change('new');
-    const { code, stderr } = await b.ostraka(['sync', CLUSTER], true);
+    const { code, stderr } = await b.ostraka(['sync', FIRST], true);
     t.not(code, 0);
     t.match(stderr, LOST);
     t.equal(await saved('locked'), 'old');
     await mapped.end();
-    await t.resolves(b.ostraka(['sync', CLUSTER]));
+    await t.resolves(b.ostraka(['sync', FIRST]));
   });
 
   await t.test('it is mounted again after "umount -f" of a bind mount', async (t) => {
@@ -60,7 +60,7 @@ void t.test('a mount on a node that does not lead', { skip, timeout: 900_000 }, 
     await b.ostraka(['stop', CLUSTER]);
     const mapped = await mapFile(t, at(b, 'mapped'));
     await mapped.change('end');
-    await b.ostraka(['sync', CLUSTER]);
+    await b.ostraka(['sync', FIRST]);
     t.equal(await saved('mapped'), 'end');
     await mapped.end();
   });

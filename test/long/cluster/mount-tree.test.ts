@@ -8,7 +8,7 @@ import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
 import { LEADER_WAIT_MS, LISTED_ENTRIES_MAX } from '../../../src/cluster/files/limits.js';
 import { cannotRun } from '../../posix/targets.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
-import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
+import { CLUSTER, FIRST, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { s3ClientOf } from '../../support/cluster/rig/load.js';
 import { until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
@@ -91,13 +91,13 @@ void t.test('a cluster of two partitions', { skip, timeout: 1_800_000 }, async (
   });
 
   await t.test('a snapshot has the buckets of all partitions', async (t) => {
-    await a.ostraka(['snapshot', 'create', CLUSTER, 'early', '--all']);
+    await a.ostraka(['snapshot', 'create', CLUSTER, 'early']);
     await put('second', 'object', 'later');
     t.same(await listFiles(at(SNAPSHOTS, 'early')), ['second/object', 'taken/object']);
     t.equal(await readFile(at(SNAPSHOTS, 'early/second/object'), 'utf8'), 'written');
     await t.rejects(writeFile(at(SNAPSHOTS, 'early/second/object'), ''), { code: 'EROFS' });
     await t.rejects(stat(at(SNAPSHOTS, 'early/third')), { code: 'ENOENT' });
-    await a.ostraka(['snapshot', 'restore', CLUSTER, 'early', at(SNAPSHOTS, 'early/second/object')]);
+    await a.ostraka(['snapshot', 'restore', FIRST, 'early', at(SNAPSHOTS, 'early/second/object')]);
     t.equal(await get('second', 'object'), 'written', 'a command finds the partition of such a path');
     await a.ostraka(['snapshot', 'create', `${CLUSTER}.0`, 'alone']);
     t.same(await list(at(SNAPSHOTS, 'alone')), ['first']);
@@ -166,7 +166,7 @@ void t.test('a cluster of two partitions', { skip, timeout: 1_800_000 }, async (
     await readDuring('in the split', a.ostraka(['bucket', 'split', CLUSTER, 'split', '--at', BOUNDARY, '--to', '1']));
     await expectWhole('after the split');
     await t.rejects(writeFile(at('split/new'), ''), { code: 'EROFS' });
-    await a.ostraka(['snapshot', 'create', CLUSTER, 'parts', '--all']);
+    await a.ostraka(['snapshot', 'create', CLUSTER, 'parts']);
     const parts = await Promise.all(['split', 'split@1'].map((name) => listFiles(at(SNAPSHOTS, 'parts', name))));
     t.same([...new Set(parts.flat())].sort(), KEYS, 'a snapshot shows each part');
     for (const key of ['a-0', 'z-0']) {

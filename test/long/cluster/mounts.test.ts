@@ -8,7 +8,7 @@ import { must } from '../../../src/base/assert.js';
 import { MiB } from '../../../src/base/limits.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { FileProcess, lacksFileProcess } from '../../support/cluster/files/file-process.js';
-import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
+import { CLUSTER, FIRST, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { s3ClientOf } from '../../support/cluster/rig/load.js';
 import { pattern } from '../../engine/namespace/fixture.js';
 import { cannotRun } from '../../posix/targets.js';
@@ -73,19 +73,19 @@ void t.test('mounts on two nodes', { skip, timeout: 1_800_000 }, async (t) => {
       await client.send(new PutObjectCommand({ Bucket: 'bucket', Key: 'key', Body }));
       for (const node of nodes) t.equal(await readFile(at(node, 'bucket/key'), 'utf8'), Body);
     }
-    await b.ostraka(['snapshot', 'create', CLUSTER, 'before']);
+    await b.ostraka(['snapshot', 'create', FIRST, 'before']);
     await writeFile(at(a, 'bucket/key'), 'mounted');
     t.equal(
       await (await client.send(new GetObjectCommand({ Bucket: 'bucket', Key: 'key' }))).Body?.transformToString(),
       'mounted',
     );
     t.equal(await readFile(at(b, '.ostraka/snapshots/before/bucket/key'), 'utf8'), 'other');
-    await b.ostraka(['snapshot', 'rollback', CLUSTER, 'before', '--path', at(b, 'bucket'), '--yes']);
+    await b.ostraka(['snapshot', 'rollback', FIRST, 'before', '--path', at(b, 'bucket'), '--yes']);
     for (const node of nodes) t.equal(await readFile(at(node, 'bucket/key'), 'utf8'), 'other');
     t.match(await readFile(at(b, '.ostraka/health'), 'utf8'), /^good/);
-    t.match(await b.json('status', b.mountpoint), { pool: CLUSTER, mountpoint: b.mountpoint });
+    t.match(await b.json('status', b.mountpoint), { cluster: CLUSTER });
     t.match((await b.ostraka(['where', at(b, 'large')])).stdout, /s3:\/\//);
-    await a.ostraka(['sync', CLUSTER]);
+    await a.ostraka(['sync', FIRST]);
   });
 
   await t.test('open files stay open when the leader moves', async (t) => {
@@ -152,8 +152,8 @@ void t.test('mounts on two nodes', { skip, timeout: 1_800_000 }, async (t) => {
     t.match(await b.json('unmount', b.mountpoint), { pool: CLUSTER, mountpoint: b.mountpoint, durable: true });
     t.same(await readdir(b.mountpoint), []);
     t.match((await b.ostraka(['unmount', CLUSTER], true)).stderr, /not mounted on this node/);
-    t.match(await b.json('status', CLUSTER), { mountpoint: null });
-    await a.ostraka(['check', CLUSTER, '--data']);
+    t.match(await b.json('status', FIRST), { mountpoint: null });
+    await a.ostraka(['check', FIRST, '--data']);
   });
 
   await t.test('Ctrl-C as soon as a foreground mount is there unmounts it', async (t) => {

@@ -3,7 +3,7 @@ import t from 'tap';
 import type { QuotaUsage } from '../../../src/admin/monitoring/api/quota-report.js';
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { bytesOf, codeOf } from '../../frontend/s3/operations/fixture.js';
-import { EncryptedCluster, NAME } from '../../support/cluster/encrypted-cluster.js';
+import { EncryptedCluster, NAME, FIRST, } from '../../support/cluster/encrypted-cluster.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { until } from '../../support/pool.js';
 
@@ -13,11 +13,11 @@ t.test('quotas cover all partitions', { skip: lacksEtcd() }, async (t) => {
   const cluster = await EncryptedCluster.start(t);
   const s3 = cluster.client('two', await cluster.createKey('ann', '--policy', 'read-write'));
   const quota = <T>(verb: string, ...more: string[]): Promise<T> =>
-    cluster.json<T>('two', 'quota', verb, NAME, ...more);
+    cluster.json<T>('two', 'quota', verb, FIRST, ...more);
   const put = (Bucket: string, Key: string, bytes: number): Promise<string> =>
     codeOf(s3.putObject({ Bucket, Key, Body: bytesOf(bytes) }));
   const known = async (bytes: number): Promise<void> => {
-    for (const pool of [NAME, `${NAME}.1`]) {
+    for (const pool of [FIRST, `${NAME}.1`]) {
       const isKnown = async (): Promise<boolean> => {
         const { quotas } = await cluster.json<StatusReport>('one', 'status', pool);
         return quotas?.fullest.find(({ kind }) => kind === 'user')?.bytes_used === bytes;

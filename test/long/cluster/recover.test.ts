@@ -9,7 +9,7 @@ import { CreateBucketCommand, GetObjectCommand, PutObjectCommand } from '@aws-sd
 import t from 'tap';
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
-import { CLUSTER, LoopbackNode } from '../../support/cluster/loopback-cluster.js';
+import { CLUSTER, FIRST, LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { s3ClientOf } from '../../support/cluster/rig/load.js';
 import { killAllIn, TestStore } from '../../data/disk/s3/test-store.js';
 import { leaveNothing } from '../../support/janitor.js';
@@ -77,7 +77,7 @@ void t.test('a cluster is maintained, and recovered twice', { skip: lacksEtcd(),
     await first.ostraka(['encryption', 'add-key', CLUSTER, '--key-file', firstKey, '--new-key-file', secondKey]);
     await first.ostraka(['encryption', 'remove-key', CLUSTER, '--key-file', firstKey]);
     await first.ostraka(['disk', 'add', CLUSTER, store.address('d')]);
-    await first.ostraka(['index', 'snapshot', `${CLUSTER}.1`]);
+    await first.ostraka(['index', 'backup', `${CLUSTER}.1`]);
     await first.ostraka(['index', 'export', `${CLUSTER}.1`, exported]);
     t.match(await first.json('check', `${CLUSTER}.1`, '--data'), {
       total: 0,
@@ -85,7 +85,7 @@ void t.test('a cluster is maintained, and recovered twice', { skip: lacksEtcd(),
       // Each backup has two copies. A slow machine has made the first daily one by now.
       metadata: { verified: { backup: /^[24]$/ } },
     });
-    t.match(await first.json<StatusReport>('status', CLUSTER), {
+    t.match(await first.json<StatusReport>('status', FIRST), {
       health: 'good',
       disks_may_fail: 1,
       voters: [{ path: /^etcd:/, state: 'online' }],
@@ -118,7 +118,7 @@ void t.test('a cluster is maintained, and recovered twice', { skip: lacksEtcd(),
     t.match(await first.json('index', 'import', `${CLUSTER}.1`, exported, '--yes', ...key), {
       result: { lost_blob_count: 0 },
     });
-    t.match(await first.json('recover', CLUSTER, '--discard-unknown', '--yes', ...key), { discarded: true });
+    t.match(await first.json('recover', FIRST, '--discard-unknown', '--yes', ...key), { discarded: true });
   });
 
   await t.test('a new machine restores the checkpoints', async (t) => {
@@ -129,13 +129,13 @@ void t.test('a cluster is maintained, and recovered twice', { skip: lacksEtcd(),
     t.match(await second.json('recover', CLUSTER, ...given), { partitions: [partition, partition] });
     await start(second);
     t.ok(await readsAll(second));
-    t.match(await second.json('check', CLUSTER, '--data'), {
+    t.match(await second.json('check', FIRST, '--data'), {
       total: 0,
       health: 'degraded',
       problems: [{ code: 'undecided' }],
     });
     await second.ostraka(['stop', CLUSTER]);
-    const accepted = await second.json('recover', CLUSTER, '--discard-unknown', '--all', '--yes', ...key);
+    const accepted = await second.json('recover', CLUSTER, '--discard-unknown', '--yes', ...key);
     t.match(accepted, { partitions: [{ discarded: true }, { discarded: true }] });
   });
 });

@@ -7,7 +7,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { killAllIn } from '../../data/disk/s3/test-store.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
-import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
+import { CLUSTER, FIRST, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { Writer } from '../../support/cluster/writer.js';
 import { TestPool, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
@@ -98,6 +98,6 @@ t.test('a leader keeps its replica through power cuts under load', { ...options 
     t.same(await writer.missingOn(node), []);
     t.notMatch(await node.logs(), /restored the index|damaged/);
   }
-  t.match(await node.json('check', CLUSTER), { metadata: { damaged: 0 } });
+  t.match(await node.json('check', FIRST), { metadata: { damaged: 0 } });
   await node.ostraka(['stop', CLUSTER]);
 });

@@ -11,14 +11,14 @@ import { must } from '../../../src/base/assert.js';
 import { inParallel } from '../../../src/base/async/in-parallel.js';
 import { environmentIn, TestStore } from '../../data/disk/s3/test-store.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
-import { CLUSTER, loopbackCluster } from '../../support/cluster/loopback-cluster.js';
+import { CLUSTER, FIRST, loopbackCluster } from '../../support/cluster/loopback-cluster.js';
 import { Writer } from '../../support/cluster/writer.js';
 import { mainProgram, TestPool } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { contents } from '../targets/rig.js';
 import { freePort } from '../../support/ports.js';
 
-const POOLS = [CLUSTER, `${CLUSTER}.1`] as const;
+const POOLS = [FIRST, `${CLUSTER}.1`] as const;
 const BUCKETS = ['moved', 'split'];
 const LARGE = randomBytes(9_000_000);
 
@@ -71,13 +71,13 @@ void t.test('a moved and a split bucket are restored', { skip: lacksEtcd(), time
     await at(node, 'index', 'export', pool, join(root, pool));
     await at(node, 'backup', 'add', pool, 'far', '--to', store.address(pool), ...backupKey);
     await at(node, 'backup', 'run', pool, 'far');
-    if (pool !== CLUSTER) continue;
+    if (pool !== FIRST) continue;
     await t.rejects(at(node, 'bucket', 'move', CLUSTER, 'moved', '--to', '1'), /no backup of partition 1/);
     await t.rejects(at(node, 'bucket', 'split', CLUSTER, 'split'), /no backup of partition 1/);
     await at(node, 'bucket', 'split', CLUSTER, 'forced', '--at', 'm', '--force');
     await at(node, 'bucket', 'move', CLUSTER, 'forced', '--to', '1', '--force');
   }
-  await at(node, 'snapshot', 'create', CLUSTER, 'before', '--all');
+  await at(node, 'snapshot', 'create', CLUSTER, 'before');
   await at(node, 'bucket', 'move', CLUSTER, 'moved', '--to', '1');
   await at(node, 'bucket', 'split', CLUSTER, 'split', '--at', 'many/2', '--to', '1');
   t.match((await at(node, 'where', POOLS[1], '/moved/a-large')).stdout, /stored by partition 0/);
@@ -88,7 +88,7 @@ void t.test('a moved and a split bucket are restored', { skip: lacksEtcd(), time
     t.match(await node.json('backup', 'run', pool, 'far'), { is_full: false });
     await at(node, 'backup', 'check', pool, 'far');
   }
-  await at(node, 'snapshot', 'create', CLUSTER, 'after', '--all');
+  await at(node, 'snapshot', 'create', CLUSTER, 'after');
   await redirected(node, '>', 'send', POOLS[1], 'after', '--path', 'moved');
   await at(
     node,
@@ -168,8 +168,8 @@ void t.test('a moved and a split bucket are restored', { skip: lacksEtcd(), time
     );
     for (const partition of [0, 1]) await node.leads(partition);
     await at(node, 'bucket', 'move', CLUSTER, 'split', '--to', '0');
-    const [kept = ''] = /moved-keys-[\d-]+/.exec((await at(node, 'snapshot', 'list', CLUSTER)).stdout) ?? [];
-    await redirected(node, '>', 'send', CLUSTER, kept, '--path', 'split');
+    const [kept = ''] = /moved-keys-[\d-]+/.exec((await at(node, 'snapshot', 'list', FIRST)).stdout) ?? [];
+    await redirected(node, '>', 'send', FIRST, kept, '--path', 'split');
     await redirected(node, '<', 'receive', CLUSTER, '--into', 'kept');
     t.same(await contents(client, 'split-2'), beforeSplit);
     await at(node, 'restart', CLUSTER);

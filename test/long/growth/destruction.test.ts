@@ -13,7 +13,7 @@ import { FaultyProxy, s3Error } from '../../data/disk/s3/faulty-proxy.js';
 import { TestStore } from '../../data/disk/s3/test-store.js';
 import { combinations } from '../../simulation/destruction.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
-import { CLUSTER, LoopbackNode } from '../../support/cluster/loopback-cluster.js';
+import { CLUSTER, FIRST, LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { Writer } from '../../support/cluster/writer.js';
 import { until } from '../../support/pool.js';
 import { contents, LIMIT_MS } from '../targets/rig.js';
@@ -70,7 +70,7 @@ void t.test(
     const expected = await contents(client, Bucket);
 
     const claims = async (): Promise<string> => {
-      const { stdout } = await node.ostraka(['status', CLUSTER, '--all', '--json'], true);
+      const { stdout } = await node.ostraka(['status', CLUSTER, '--json'], true);
       return (JSON.parse(stdout) as ClusterStatus).partitions.map((each) => each.disks_may_fail).join();
     };
     const claimsBecome = (wanted: string) =>
@@ -100,7 +100,7 @@ void t.test(
     await claimsBecome('1,2');
     await until(
       'partition 0 follows',
-      async () => (await node.json<StatusReport>('status', CLUSTER)).index?.survives_now === 2,
+      async () => (await node.json<StatusReport>('status', FIRST)).index?.survives_now === 2,
       LIMIT_MS,
       1000,
     );
@@ -121,7 +121,7 @@ void t.test(
     );
     await destroy(proxies.slice(1), '1,2');
 
-    await ostraka('class', 'define', CLUSTER, 'STANDARD', '--code', '2+2', '--watch');
+    await ostraka('class', 'define', FIRST, 'STANDARD', '--code', '2+2', '--watch');
     const { stdout } = await ostraka('disk', 'replace', SECOND, '4', spare, '--watch');
     t.match(stdout, /Disk 4 .* is empty/);
     t.match(await node.json('disk', 'remove', CLUSTER, '4'), { gone: true }, 'no partition has a shard left on it');

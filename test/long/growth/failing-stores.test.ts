@@ -8,7 +8,7 @@ import { inParallel } from '../../../src/base/async/in-parallel.js';
 import { FaultyProxy, s3Error } from '../../data/disk/s3/faulty-proxy.js';
 import { TestStore } from '../../data/disk/s3/test-store.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
-import { CLUSTER, LoopbackNode } from '../../support/cluster/loopback-cluster.js';
+import { CLUSTER, FIRST, LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { Writer } from '../../support/cluster/writer.js';
 import { until } from '../../support/pool.js';
 import { contents, LIMIT_MS } from '../targets/rig.js';
@@ -85,21 +85,21 @@ void t.test('moves with stores that fail', { skip: lacksEtcd(), timeout: 900_000
       const result = await node.ostraka(['bucket', ...words], true);
       t.match(result, cause === undefined ? { code: 0 } : { code: 5, stderr: cause });
       if (cause !== undefined) {
-        // With --all, only the worst few problems of partition 0 would be shown.
-        t.match(await node.ostraka(['status', CLUSTER], true), { stdout: /the move of a bucket/ });
+        // For the whole cluster, only the worst few problems of partition 0 would be shown.
+        t.match(await node.ostraka(['status', FIRST], true), { stdout: /the move of a bucket/ });
       }
       if (isReadable) t.same(await contents(client, Bucket), expected);
       proxy.always = ({ forward }) => forward();
       await until('the move ends', async () => (await report()).move === null, LIMIT_MS);
       await until(
         'the stores return',
-        async () => !(await node.ostraka(['status', CLUSTER, '--all'], true)).stdout.includes('offline'),
+        async () => !(await node.ostraka(['status', CLUSTER], true)).stdout.includes('offline'),
         LIMIT_MS,
       );
       t.equal(String((await report()).ranges.at(-1)?.partition), words.at(-1));
       t.same(await contents(client, Bucket), expected);
     });
   }
-  for (const pool of [CLUSTER, `${CLUSTER}.1`]) await ostraka('check', pool, '--data');
+  for (const pool of [FIRST, `${CLUSTER}.1`]) await ostraka('check', pool, '--data');
   t.notMatch(await node.logs(), /internal error/);
 });

@@ -43,7 +43,7 @@ t.test('nodes that can no longer hold a replica', { skip: lacksEtcd(), timeout: 
       await writer.progress(5);
     });
     t.match((await last.report()).problems, [/system disk of node "node1" is full/]);
-    t.match(await last.ostraka(['status', CLUSTER, '--all', '--check'], true), {
+    t.match(await last.ostraka(['status', CLUSTER, '--check'], true), {
       code: 7,
       stdout: /node "node1" is full/,
     });

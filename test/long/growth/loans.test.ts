@@ -5,7 +5,7 @@ import * as s3 from '@aws-sdk/client-s3';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
-import { CLUSTER, loopbackCluster } from '../../support/cluster/loopback-cluster.js';
+import { CLUSTER, FIRST, loopbackCluster } from '../../support/cluster/loopback-cluster.js';
 import { Writer } from '../../support/cluster/writer.js';
 import { until } from '../../support/pool.js';
 import { freePort } from '../../support/ports.js';
@@ -39,7 +39,7 @@ t.test(
     await ostraka('stop', CLUSTER);
     await ostraka('index', 'import', LENDER, exported, '--yes');
     await ostraka('recover', LENDER, '--discard-unknown', '--yes');
-    await ostraka('check', CLUSTER, '--repair');
+    await ostraka('check', FIRST, '--repair');
     await ostraka(
       'cluster',
       'join',
@@ -50,10 +50,10 @@ t.test(
     );
     for (const partition of [0, 1]) await node.leads(partition);
     await until('the object that nobody knows is freed', async () => (await lentBytes()) < 1.6 * DATA.length, LIMIT_MS);
-    for (const pool of [CLUSTER, LENDER]) await ostraka('check', pool, '--data');
+    for (const pool of [FIRST, LENDER]) await ostraka('check', pool, '--data');
     const { Body } = await client.send(new s3.GetObjectCommand({ Bucket, Key: 'k' }));
     t.ok(DATA.equals(await must(Body, 'a body').transformToByteArray()));
-    t.match(await ostraka('where', CLUSTER, `/${Bucket}/k`), /stored by partition 1/);
+    t.match(await ostraka('where', FIRST, `/${Bucket}/k`), /stored by partition 1/);
     await client.send(new s3.DeleteObjectCommand({ Bucket, Key: 'k' }));
     await until('the returned object is freed', async () => (await lentBytes()) < 100_000, LIMIT_MS);
     t.notMatch(await node.logs(), /internal error|avoid a store/);

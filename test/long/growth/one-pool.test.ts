@@ -78,7 +78,6 @@ void t.test('a cluster behaves as one pool', { skip: lacksEtcd(), timeout: 2_400
   const key = ['--backup-key-file', join(node.folder, 'backup-key')];
   await writeFile(key[1] ?? '', randomBytes(64), { mode: 0o600 });
   await node.leads(1);
-  await at(cluster, 'cluster', 'scope', CLUSTER, 'all');
   const { client } = await Writer.create(t, node, []);
   const send = async (command: () => object): Promise<void> =>
     void (await Promise.all([

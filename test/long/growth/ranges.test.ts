@@ -11,14 +11,14 @@ import type { RangesReport } from '../../../src/admin/buckets/ranges.js';
 import { must } from '../../../src/base/assert.js';
 import { inParallel } from '../../../src/base/async/in-parallel.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
-import { CLUSTER, loopbackCluster } from '../../support/cluster/loopback-cluster.js';
+import { CLUSTER, FIRST, loopbackCluster } from '../../support/cluster/loopback-cluster.js';
 import { Writer } from '../../support/cluster/writer.js';
 import { TestPool, until } from '../../support/pool.js';
 import { Hook, LIMIT_MS, listing } from '../targets/rig.js';
 import { freePort } from '../../support/ports.js';
 
 const Bucket = 'logs';
-const POOLS = [CLUSTER, `${CLUSTER}.1`] as const;
+const POOLS = [FIRST, `${CLUSTER}.1`] as const;
 const LARGE = randomBytes(9_000_000);
 
 void t.test('a bucket is split, recovered and joined', { skip: lacksEtcd(), timeout: 1_100_000 }, async (t) => {
@@ -55,7 +55,7 @@ void t.test('a bucket is split, recovered and joined', { skip: lacksEtcd(), time
   const { ETag } = await client.send(
     new s3.UploadPartCommand({ Bucket, Key: 'z-parts', UploadId, PartNumber: 1, Body: LARGE }),
   );
-  await ostraka('snapshot', 'create', CLUSTER, 'before', '--all');
+  await ostraka('snapshot', 'create', CLUSTER, 'before');
   await store.withClient((other) => other.send(new s3.CreateBucketCommand({ Bucket: 'copy' })));
   await ostraka(
     'target',
@@ -107,7 +107,7 @@ void t.test('a bucket is split, recovered and joined', { skip: lacksEtcd(), time
   });
 
   await t.test('commands, mounts and snapshots', async (t) => {
-    await ostraka('quota', 'set', CLUSTER, '--bucket', Bucket, '--bytes', '30M');
+    await ostraka('quota', 'set', FIRST, '--bucket', Bucket, '--bytes', '30M');
     for (const Key of ['a-more', 'z-more']) {
       await until(
         'the quota holds',
@@ -119,7 +119,7 @@ void t.test('a bucket is split, recovered and joined', { skip: lacksEtcd(), time
         LIMIT_MS,
       );
     }
-    await ostraka('quota', 'clear', CLUSTER, '--bucket', Bucket);
+    await ostraka('quota', 'clear', FIRST, '--bucket', Bucket);
     await ostraka('lifecycle', 'set', CLUSTER, Bucket, 'old', '--expire', '30d');
     t.match(await ostraka('lifecycle', 'run', CLUSTER, Bucket, '--dry-run', '--at', '90d'), /a-large[^]*z-large/);
     await client.send(new s3.CreateMultipartUploadCommand({ Bucket, Key: 'z-aborted' }));
@@ -131,8 +131,8 @@ void t.test('a bucket is split, recovered and joined', { skip: lacksEtcd(), time
     t.ok(LARGE.equals(await readFile(join(folder, 'z-large'))));
     await t.rejects(writeFile(join(folder, 'z-new'), ''), { code: 'EROFS' });
     await ostraka('unmount', node.mountpoint);
-    await t.resolves(ostraka('snapshot', 'restore', CLUSTER, 'before', `/${Bucket}/z-large`));
-    await ostraka('snapshot', 'restore', CLUSTER, 'before', `/${Bucket}/z-large`, '--to', '/restored');
+    await t.resolves(ostraka('snapshot', 'restore', FIRST, 'before', `/${Bucket}/z-large`));
+    await ostraka('snapshot', 'restore', FIRST, 'before', `/${Bucket}/z-large`, '--to', '/restored');
     await node.ostraka(['snapshot', 'rollback', POOLS[1], 'before', '--yes'], true);
     t.ok(await isWhole('z-large'), 'a rollback leaves the bucket alone');
   });

@@ -27,6 +27,8 @@ import type { Credentials } from '../../support/s3-pool.js';
 const S3_ADDRESS = '127.0.0.1:9001';
 const LIMIT_MS = 200_000;
 
+const partitionNamed = (pool: string): string => (pool === CLUSTER ? `${CLUSTER}.0` : pool);
+
 interface OldBucket {
   readonly Bucket: string;
   readonly pool: string;
@@ -139,7 +141,7 @@ async function upgrade(t: Test, root: string, etcd: TestEtcd, name: string): Pro
 
   await node.ostraka(['cluster', 'leave', name, '--node', 'node2']);
   for (const [partition, { Bucket, pool }] of buckets.entries()) {
-    await node.ostraka(['snapshot', 'restore', pool, 'monday', `/${Bucket}/deleted`]);
+    await node.ostraka(['snapshot', 'restore', partitionNamed(pool), 'monday', `/${Bucket}/deleted`]);
     const increments = async (): Promise<boolean> => {
       await admin.putObject({ Bucket, Key: 'new', Body: 'new' });
       return (await readCheckpoint({ kv, partition })).incremental;
@@ -164,7 +166,7 @@ async function upgrade(t: Test, root: string, etcd: TestEtcd, name: string): Pro
     })) {
       t.ok((await read(admin, { Bucket, Key })) === content, Key);
     }
-    t.match(await node.json('check', pool, '--data'), { total: 0, metadata: { damaged: 0, unverified: 0 } });
+    t.match(await node.json('check', partitionNamed(pool), '--data'), { total: 0, metadata: { damaged: 0, unverified: 0 } });
   }
 }
 
@@ -194,7 +196,7 @@ async function continueRanges(t: Test, store: TestStore): Promise<void> {
       for (const [Key, content] of Object.entries(contents)) {
         t.ok((await read(admin, { Bucket, Key })) === content, Key);
       }
-      t.match(await node.json('check', pool, '--data'), { total: 0, metadata: { damaged: 0, unverified: 0 } });
+      t.match(await node.json('check', partitionNamed(pool), '--data'), { total: 0, metadata: { damaged: 0, unverified: 0 } });
     }
   };
   await expectAll();

@@ -9,7 +9,7 @@ import * as s3 from '@aws-sdk/client-s3';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
-import { CLUSTER, loopbackCluster } from '../../support/cluster/loopback-cluster.js';
+import { CLUSTER, FIRST, loopbackCluster } from '../../support/cluster/loopback-cluster.js';
 import { Writer } from '../../support/cluster/writer.js';
 
 interface Each<T> {
@@ -29,22 +29,20 @@ void t.test('the name of a cluster', { skip: lacksEtcd(), timeout: 1_800_000 }, 
     await client.send(new s3.PutObjectCommand({ Bucket: 'box', Key, Body: Key }));
   }
 
-  await t.test('means partition 0 at first, and says so', async (t) => {
-    t.match((await ostraka('class', 'define', CLUSTER, 'FIRST')).stderr, /only partition 0 of 2/);
-    await ostraka('class', 'define', CLUSTER, 'BOTH', '--all');
+  await t.test('a definition covers all partitions, or the one that is named', async (t) => {
+    await ostraka('class', 'define', FIRST, 'FIRST');
+    await ostraka('class', 'define', CLUSTER, 'BOTH');
     t.match(await classesOf(`${CLUSTER}.1`), /BOTH/);
     t.notMatch(await classesOf(`${CLUSTER}.1`), /FIRST/);
-    await ostraka('class', 'remove', CLUSTER, 'FIRST', '--all');
-    t.match(await node.json('tasks', CLUSTER, '--all'), { partitions: [{ pool: CLUSTER }, { pool: `${CLUSTER}.1` }] });
-    await ostraka('user', 'list', CLUSTER, '--all');
-    await t.rejects(ostraka('scrub', `${CLUSTER}.1`, '--all'), /only one partition/);
+    await ostraka('class', 'remove', CLUSTER, 'FIRST');
+    t.match(await node.json('tasks', CLUSTER), { partitions: [{ pool: CLUSTER }, { pool: `${CLUSTER}.1` }] });
   });
 
   await t.test('a backup of one partition does not pass for one of the cluster', async (t) => {
     await ostraka('bucket', 'split', CLUSTER, 'box', '--at', 'dir/m', '--to', '1');
-    await ostraka('backup', 'add', CLUSTER, 'part', '--to', store.address('part'), '--unencrypted');
-    await ostraka('backup', 'run', CLUSTER, 'part');
-    t.match(await node.json('status', CLUSTER, '--all'), {
+    await ostraka('backup', 'add', FIRST, 'part', '--to', store.address('part'), '--unencrypted');
+    await ostraka('backup', 'run', FIRST, 'part');
+    t.match(await node.json('status', CLUSTER), {
       health: 'degraded',
       partitions: [{}, { problems: [{ code: 'no-backup' }] }],
     });
@@ -53,11 +51,10 @@ void t.test('the name of a cluster', { skip: lacksEtcd(), timeout: 1_800_000 }, 
       (await ostraka('backup', 'restore', CLUSTER, '--from', 'part', '--into', 'half')).stderr,
       /"box" was split.*lacks the keys from "dir\/m" on/,
     );
-    await ostraka('backup', 'remove', CLUSTER, 'part');
+    await ostraka('backup', 'remove', FIRST, 'part');
   });
 
-  await t.test('means all partitions after the switch, also later ones', async (t) => {
-    await ostraka('cluster', 'scope', CLUSTER, 'all');
+  await t.test('means all partitions, also later ones', async (t) => {
     await ostraka('settings', CLUSTER, 'scrub-interval=7d');
     await ostraka('snapshot', 'schedule', CLUSTER, '--daily', '3');
     await ostraka('backup', 'add', CLUSTER, 'far', '--to', join(node.folder, 'backup'), '--unencrypted');

@@ -114,8 +114,6 @@ t.test('the guide', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_000_000 }
     })),
   );
 
-  t.match(await machines.json('h3', 'ostraka cluster scope big'), { scope: 'all' });
-
   const buckets = ['photos', 'second', 'third'];
   for (const bucket of buckets.slice(1)) await machines.run('h1', `ostraka bucket create big ${bucket} --owner alice`);
   await machines.run('h1', 'ostraka bucket create big.0 logs --owner alice');

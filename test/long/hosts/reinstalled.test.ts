@@ -74,7 +74,7 @@ t.test('all are reinstalled', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3
       'each host has its former zone',
     );
     const allAskForAcceptance = async (): Promise<boolean> => {
-      const { stdout } = await cluster.run('h1', 'events big --all --json');
+      const { stdout } = await cluster.run('h1', 'events big --json');
       return new Set(stdout.match(/recover \S+ --discard-unknown/g)).size === partitions.length;
     };
     await t.resolves(until('every partition has reported its recovery', allAskForAcceptance, WAIT_MS, 3000));

@@ -1,4 +1,4 @@
-/** Tests the commands with `--all` on two nodes and two partitions, also while a node or a partition is down. */
+/** Tests the commands for a whole cluster on two nodes and two partitions, also while a node or a partition is down. */
 import { spawn } from 'node:child_process';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -7,7 +7,7 @@ import { must } from '../../../src/base/assert.js';
 import type { ClusterAudit, ClusterEvents } from '../../../src/admin/monitoring/api/whole-cluster.js';
 import { environmentIn, killAllIn } from '../../data/disk/s3/test-store.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
-import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
+import { CLUSTER, FIRST, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { mainProgram, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { leaderKey } from '../../../src/cluster/api/keys.js';
@@ -22,7 +22,7 @@ t.test('one cluster to the operator', { skip: lacksEtcd(), timeout: 900_000 }, a
   const { etcd, nodes } = await loopbackCluster(t, 2, ['--partitions', '2', '--lease', '300']);
   const [a, b] = nodes as [LoopbackNode, LoopbackNode];
   await Promise.all([a.lead(0), b.lead(1)]);
-  const all = (...words: string[]) => a.ostraka([...words, '--all'], true);
+  const all = (...words: string[]) => a.ostraka(words, true);
   const script = join(a.folder, 'receiver');
   await writeFile(script, '#!/bin/sh\necho "$OSTRAKA_POOL $OSTRAKA_EVENT_KIND" >> "$0.out"\n', { mode: 0o755 });
   await writeFile(`${script}.out`, '');
@@ -31,19 +31,17 @@ t.test('one cluster to the operator', { skip: lacksEtcd(), timeout: 900_000 }, a
   const alerted = (kind: string, count: number): Promise<void> =>
     until(kind, async () => (await alerts(kind)).length >= count, WAIT_MS);
 
-  await t.test('only --all reaches beyond the named partition', async (t) => {
+  await t.test('the name covers all partitions, and NAME.N one', async (t) => {
     const names = async (): Promise<string[][]> => {
       const { partitions } = await b.json<{ partitions: { snapshots: { name: string }[] }[] }>(
         'snapshot',
         'list',
         CLUSTER,
-        '--all',
       );
       return partitions.map(({ snapshots }) => snapshots.map(({ name }) => name));
     };
     t.match(await all('snapshot', 'create', CLUSTER, 'monday'), { code: 0 });
-    t.match(await all('snapshot', 'delete', SECOND, 'monday'), { code: 2, stderr: /only one partition/ });
-    await a.json('snapshot', 'delete', CLUSTER, 'monday');
+    await a.json('snapshot', 'delete', FIRST, 'monday');
     t.same(await names(), [[], ['monday']]);
     t.match(await all('snapshot', 'delete', CLUSTER, 'monday'), {
       code: 0,
@@ -55,32 +53,32 @@ t.test('one cluster to the operator', { skip: lacksEtcd(), timeout: 900_000 }, a
     t.match(await all('snapshot', 'delete', CLUSTER, 'held'), { code: 1 });
     t.same(await names(), [['held'], ['held']]);
     await all('snapshot', 'schedule', CLUSTER, '--yearly', '3');
-    await a.json('snapshot', 'schedule', CLUSTER, '--yearly', '1');
-    t.match(await b.json('snapshot', 'schedule', CLUSTER, '--all'), { partitions: [{ yearly: 1 }, { yearly: 3 }] });
+    await a.json('snapshot', 'schedule', FIRST, '--yearly', '1');
+    t.match(await b.json('snapshot', 'schedule', CLUSTER), { partitions: [{ yearly: 1 }, { yearly: 3 }] });
     t.match((await b.ostraka(['status', CLUSTER])).stdout, /near\.1 +node2 .* good/);
     await until('the old leaders follow', async () => (await all('status', CLUSTER, '--check')).code === 0, WAIT_MS);
   });
 
   await t.test('alerts, events and the audit log follow the leaders', async (t) => {
+    await a.json('alert', 'add', FIRST, '--command', script, '--level', 'info');
     await a.json('alert', 'add', CLUSTER, '--command', script, '--level', 'info');
-    await a.json('alert', 'add', CLUSTER, '--command', script, '--level', 'info', '--all');
     t.match(
-      await b.json('alert', 'test', CLUSTER, '--all'),
+      await b.json('alert', 'test', CLUSTER),
       nodes.map(({ name }) => ({ node: name, error: null })),
     );
-    const following = spawn(process.execPath, [mainProgram, 'events', CLUSTER, '--all', '--follow'], {
+    const following = spawn(process.execPath, [mainProgram, 'events', CLUSTER, '--follow'], {
       env: environmentIn(b.folder),
     });
     t.teardown(() => void following.kill());
     let followed = '';
     following.stdout.on('data', (text: Buffer) => (followed += String(text)));
-    for (const pool of [CLUSTER, SECOND]) await a.ostraka(['scrub', pool]);
+    for (const pool of [FIRST, SECOND]) await a.ostraka(['scrub', pool]);
     await alerted('job-finished', 2);
     await a.lead(1);
     await b.ostraka(['scrub', SECOND]);
     await alerted('job-finished', 3);
     await b.json('snapshot', 'create', SECOND, 'moved');
-    const events = await b.json<ClusterEvents['items']>('events', CLUSTER, '--all');
+    const events = await b.json<ClusterEvents['items']>('events', CLUSTER);
     const finished = events.filter(({ kind, message }) => kind === 'job-finished' && /scrub/i.test(message));
     t.same(finished.map(({ node, partition }) => `${node} ${partition}`).sort(), ['node1 0', 'node1 1', 'node2 1']);
     t.same(
@@ -104,20 +102,20 @@ t.test('one cluster to the operator', { skip: lacksEtcd(), timeout: 900_000 }, a
     );
   });
 
-  await t.test('--all works from another machine', async (t) => {
+  await t.test('it works from another machine', async (t) => {
     const { url } = await b.json<{ url: string }>('console', 'enable', CLUSTER, '--listen', '127.0.0.1:0');
     const { token } = await b.json<{ token: string }>('token', 'create', CLUSTER, 'remote', '--scope', '*');
     const env = { ...environmentIn(b.mountpoint), OSTRAKA_TOKEN: token };
     const remote = async (...words: string[]): Promise<unknown> =>
       JSON.parse(
-        (await run(process.execPath, [mainProgram, ...words, '--all', '--json', '--endpoint', url], { env })).stdout,
+        (await run(process.execPath, [mainProgram, ...words, '--json', '--endpoint', url], { env })).stdout,
       );
     await remote('snapshot', 'create', CLUSTER, 'remote');
     t.match(await remote('status', CLUSTER), { partitions: [{ pool: CLUSTER }, { pool: SECOND }] });
     t.match(JSON.stringify(await remote('snapshot', 'list', CLUSTER)), /"remote".*"near\.1".*"remote"/);
     t.match(JSON.stringify(await remote('events', CLUSTER)), /"node":"node2"/);
     const audit = ['audit', CLUSTER, '--operation', 'snapshot-create'];
-    t.same(await remote(...audit), await a.json(...audit, '--all'));
+    t.same(await remote(...audit), await a.json(...audit));
   });
 
   await t.test('a stopped node and a partition without a leader each give one alert', async (t) => {
@@ -144,21 +142,21 @@ t.test('one cluster to the operator', { skip: lacksEtcd(), timeout: 900_000 }, a
   await t.test("a new partition gets the cluster's schedule and receivers", async (t) => {
     await a.json('cluster', 'partition', 'add', CLUSTER);
     await a.lead(2);
-    t.match(await b.json('snapshot', 'schedule', CLUSTER, '--all'), {
+    t.match(await b.json('snapshot', 'schedule', CLUSTER), {
       partitions: [{ yearly: 1 }, { yearly: 3 }, { yearly: 3 }],
     });
     await b.ostraka(['scrub', `${CLUSTER}.2`]);
     await alerted(`${CLUSTER}.2 job-finished`, 1);
-    await b.json('alert', 'remove', CLUSTER, '1', '--all');
-    t.same(await a.json('alert', 'list', CLUSTER, '--all'), []);
-    t.match(await a.json('alert', 'list', CLUSTER), [{ id: 1 }]);
+    await b.json('alert', 'remove', CLUSTER, '1');
+    t.same(await a.json('alert', 'list', CLUSTER), []);
+    t.match(await a.json('alert', 'list', FIRST), [{ id: 1 }]);
   });
 
   await t.test('a partition that gives no answer is named', async (t) => {
     await b.lead(1);
     await a.ostraka(['check', SECOND]);
     const finished = async (): Promise<string[]> => {
-      const events = await a.json<ClusterEvents['items']>('events', CLUSTER, '--partition', '1');
+      const events = await a.json<ClusterEvents['items']>('events', FIRST, '--partition', '1');
       return events.flatMap(({ message }) => /^The (scrub|check) finished/.exec(message)?.[1] ?? []);
     };
     await until('the check is recorded', async () => (await finished()).includes('check'), WAIT_MS);

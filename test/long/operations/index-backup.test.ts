@@ -37,7 +37,7 @@ t.test('(f) an index backup restored after all voters were lost', async (t) => {
   await writeFile(pool.at('kept', 'small'), 'rows hold me');
   await writeFile(pool.at('doomed'), pattern(9_000_000, 9));
   await pool.ostraka(['sync', pool.name]);
-  const snapshot = await pool.ostraka(['index', 'snapshot', pool.name]);
+  const snapshot = await pool.ostraka(['index', 'backup', pool.name]);
   t.match(snapshot.stdout, /INDEX-\d{8}T\d{6}Z-\d+\.ostraka \(\d+ rows, .*\) to (.*, ){2}.*disk\d/, 'on m + 1 disks');
   const on = (await Promise.all(pool.disks.map((disk) => readdir(join(disk, 'snapshots')).catch(() => [])))).filter(
     (names) => names.length > 0,

@@ -18,7 +18,7 @@ t.test(
     await writeFile(copy, content);
     for (const name of ['tax', 'deed']) await writeFile(pool.at(name), content, { flush: true });
     await pool.ostraka(['lock', pool.mountpoint, '--until', '10y', '--compliance']);
-    await pool.ostraka(['index', 'snapshot', pool.name]);
+    await pool.ostraka(['index', 'backup', pool.name]);
     await pool.unmount();
     // One of these is the only disk without a vote, so the index keeps its majority.
     const dead = pool.disks.slice(2);

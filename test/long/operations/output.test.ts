@@ -94,7 +94,7 @@ t.test('every command prints one JSON document', async (t) => {
   await json(['disk', 'offline', name, '4'], { disk: { number: 4 } });
   await json(['disk', 'online', name, '4'], { disk: { number: 4 } });
   await json(['list'], [{ state: 'mounted' }]);
-  await json(['index', 'snapshot', name], { rows: Number, disks: Array });
+  await json(['index', 'backup', name], { rows: Number, disks: Array });
   await json(['index', 'export', name, exported], { path: exported, bytes: Number });
   t.match(await pool.ostraka(['index', 'export', name, '--json'], { mayFail: true }), { code: 2, stdout: /^$/ });
   await json(['restart', name], { seconds: Number, remounted: Boolean });

@@ -54,7 +54,7 @@ async function installNode(t: Teardown) {
   await ostraka('systemd', 'install', 'big', '--serve', '--enable', ...key);
   const report = (): Promise<ClusterReport> => ostraka('cluster', 'status', 'big');
   const leads = (): Promise<void> =>
-    until('the node leads', () => ostraka('status', 'big', '--all').then(Boolean, () => false), LIMIT_MS, 1000);
+    until('the node leads', () => ostraka('status', 'big').then(Boolean, () => false), LIMIT_MS, 1000);
   await leads();
   const admin = await ostraka<NewKeyReport>('key', 'create', 'big', 'admin', '--admin');
   const client = s3ClientOf(`http://${listen}`, { accessKeyId: admin.access_key, secretAccessKey: admin.secret_key });
@@ -112,7 +112,7 @@ t.test('a node as a service', { skip, timeout: 1_100_000 }, async (t) => {
   await systemctl('daemon-reload');
   await systemctl('restart', TIMER);
   await shows(SCRUB, 'InactiveEnterTimestampMonotonic', /^[1-9]/);
-  for (const pool of ['big', 'big.1']) {
+  for (const pool of ['big.0', 'big.1']) {
     t.equal(
       (await ostraka<StatusReport>('status', pool)).jobs.find(({ kind }) => kind === 'scrub')?.state,
       'done',

@@ -30,7 +30,6 @@ async function expectWhole(
   { store, nodes, first, second, writer }: Awaited<ReturnType<typeof createCluster>>,
 ) {
   for (const node of nodes) t.same(await writer.missingOn(node), []);
-  await first.ostraka(['cluster', 'scope', CLUSTER, 'all']);
   await second.ostraka(['backup', 'add', CLUSTER, 'far', '--to', store.address('far'), '--unencrypted']);
   t.match(await second.json('backup', 'run', CLUSTER, 'far'), { partitions: { length: 2 }, failed: { length: 0 } });
   t.match(await first.json('check', CLUSTER, '--data'), { partitions: [{ total: 0 }, { total: 0 }] });
@@ -109,7 +108,6 @@ t.test(
     await first.ostraka(['stop', CLUSTER]);
     for (const node of [first, second]) await node.ostraka(['serve', CLUSTER]);
     await Promise.all([first.lead(0), second.lead(1)]);
-    t.match(await first.json('status', CLUSTER), { pool: CLUSTER }, 'the name still means partition 0');
     await expectWhole(t, cluster);
   },
 );

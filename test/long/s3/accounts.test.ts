@@ -135,7 +135,7 @@ await t.test('export, import and recover keep the accounts', async (t) => {
   await pool.ostraka(['index', 'import', pool.name, exported, '--yes']);
   await s3.start();
   t.same(await everything(), before);
-  await pool.ostraka(['index', 'snapshot', pool.name]);
+  await pool.ostraka(['index', 'backup', pool.name]);
   await pool.unmount();
   for (const disk of pool.disks) await rm(join(disk, 'quorum'), { recursive: true, force: true });
   await pool.ostraka(['recover', pool.name, '--from-index-backup', 'latest', '--yes']);

@@ -5,7 +5,7 @@ import type { WebsiteServerReport } from '../../../src/admin/monitoring/api/serv
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { checkAccessibility, ConsoleRig, needsChromium, screenshots, visit } from '../../e2e/console/rig.js';
 import { visitSite } from '../../frontend/s3/website/visit.js';
-import { EncryptedCluster, NAME } from '../../support/cluster/encrypted-cluster.js';
+import { EncryptedCluster, NAME, FIRST, } from '../../support/cluster/encrypted-cluster.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { S3Pool } from '../../support/s3-pool.js';
 
@@ -83,7 +83,7 @@ t.test(
     t.match(await visitSite(url, 'none.localhost', '/'), { status: 404, headers: page, body: 'Code: NoSuchBucket' });
     t.match(await visitSite(url, 'localhost', '/shop/a/index.html'), { status: 400, headers: page });
     t.match(await visitSite(url, 'shop.localhost', '/a/', {}, 'DELETE'), { status: 405, headers: page });
-    const endpoint = (await cluster.json<StatusReport>('two', 'status', NAME)).s3?.endpoint ?? '';
+    const endpoint = (await cluster.json<StatusReport>('two', 'status', FIRST)).s3?.endpoint ?? '';
     for (const method of ['GET', 'HEAD']) {
       for (const check of ['live', 'ready', 'cluster']) {
         t.equal((await fetch(`${endpoint}/minio/health/${check}`, { method })).status, 200);

@@ -28,7 +28,7 @@ await mkdir(pool.at('locked'));
 await writeFile(pool.at('locked', 'file'), 'locked');
 await pool.ostraka(['lock', pool.at('locked', 'file'), '--until', '1d']);
 await pool.ostraka(['index', 'export', pool.name, exported]);
-await pool.ostraka(['index', 'snapshot', pool.name]);
+await pool.ostraka(['index', 'backup', pool.name]);
 await pool.unmount();
 
 /** The mount searches the disks for unused records, and the check reads every record that is left. */

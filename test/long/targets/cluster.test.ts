@@ -8,7 +8,7 @@ import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
 import { must } from '../../../src/base/assert.js';
 import { killAllIn, TestStore } from '../../data/disk/s3/test-store.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
-import { CLUSTER, loopbackCluster } from '../../support/cluster/loopback-cluster.js';
+import { CLUSTER, FIRST, loopbackCluster } from '../../support/cluster/loopback-cluster.js';
 import { until } from '../../support/pool.js';
 import { lacksS3Program } from '../../support/s3-programs.js';
 import { areDrained, contents, Hook, LIMIT_MS, listing, Load, mcEnvironment, watch } from './rig.js';
@@ -85,7 +85,7 @@ await t.test('targets in a cluster', { skip, timeout: 1_200_000 }, async (t) => 
   const backup = [
     'backup',
     'add',
-    CLUSTER,
+    FIRST,
     'vault',
     '--to',
     far.address('vault'),

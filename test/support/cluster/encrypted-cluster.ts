@@ -20,6 +20,8 @@ process.env.AWS_EC2_METADATA_DISABLED = 'true';
 process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED = 'true';
 
 export const NAME = 'near';
+/** The name of partition 0. */
+export const FIRST = `${NAME}.0`;
 export const NODES = ['one', 'two'] as const;
 type NodeName = (typeof NODES)[number];
 

@@ -14,6 +14,8 @@ import { TestEtcd, type TestEtcdOptions } from './etcd.js';
 import { freePort } from '../ports.js';
 
 export const CLUSTER = 'near';
+/** The name of partition 0. */
+export const FIRST = `${CLUSTER}.0`;
 
 export class LoopbackNode {
   readonly folder: string;

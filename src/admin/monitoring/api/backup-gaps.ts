@@ -16,9 +16,9 @@ export function backupGaps(cluster: string, all: readonly Backups[]): (string | 
       ({ cluster_target: whole }) => whole !== undefined && !own.some((each) => each.cluster_target === whole),
     );
     if (left !== undefined) {
-      return `This partition has no backup at ${left.cluster_target}, so a restore from there lacks its changes. Repeat "ostraka backup add ${cluster} ${left.name}" with --all --replace.`;
+      return `This partition has no backup at ${left.cluster_target}, so a restore from there lacks its changes. Repeat "ostraka backup add ${cluster} ${left.name}" with --replace.`;
     }
     if (own.some((backup) => copiedText(backup) === '/')) return undefined;
-    return `This partition has no backup, although others have one. "ostraka backup add ${cluster} NAME --all" covers all.`;
+    return `This partition has no backup, although others have one. "ostraka backup add ${cluster} NAME" covers all.`;
   });
 }

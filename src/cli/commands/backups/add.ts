@@ -78,7 +78,7 @@ async function warnOfPartitions({ folders, output, pool, remote }: CommandSessio
   if (others.length > 0) {
     output.warning(
       'this backup covers one partition of the cluster. ' +
-        `Each of these needs its own: ${others.join(', ')}. One backup with --all covers them all.`,
+        `Each of these needs its own: ${others.join(', ')}. One backup of "${cluster}" covers them all.`,
     );
   }
 }

@@ -64,7 +64,6 @@ import {
   PEER_PORT,
 } from './node-options.js';
 import { partitionCommands } from './partition.js';
-import { scope } from './scope.js';
 import { status } from './status.js';
 import { PARTITIONS_MAX } from '../../../pool/config/limits.js';
 import { describeZoneLoss } from '../../../pool/members/zone-loss.js';
@@ -513,7 +512,6 @@ Example:
   retire,
   init,
   move,
-  scope,
   partitionCommands,
   etcdCommands,
   leave,

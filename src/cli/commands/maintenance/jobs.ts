@@ -6,7 +6,6 @@ import { InvalidArgumentError } from 'commander';
 import type { DaemonClient } from '../../../admin/operations.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { asOperatingError, isErrno, orElse } from '../../../base/errors.js';
-import { ignoreCodes } from '../../../base/expected-errors.js';
 import { plural } from '../../../base/plural.js';
 import { formatDuration, parseDuration } from '../../../base/values/duration.js';
 import { formatBytes } from '../../../base/values/size.js';
@@ -15,13 +14,12 @@ import { isJobActive } from '../../../engine/durability/jobs/progress.js';
 import type { FullScrubResult } from '../../../engine/durability/metadata/full-scrub.js';
 import { isWaitingMount } from '../../../frontend/fuse/stale-mount.js';
 import type { DiskReport } from '../../../admin/monitoring/api/status-report.js';
-import { remoteCommand, type CommandSession } from '../../shared/command.js';
+import { remoteCommand } from '../../shared/command.js';
 import type { CommandContext } from '../../shared/context.js';
 import { forPartitions } from '../../shared/each-partition.js';
 import { printHealth, requestHealth } from '../../shared/health.js';
 import { type Output, typedPaths } from '../../shared/output.js';
 import { POOL } from '../../shared/parameters.js';
-import { ignoreNoScope } from '../../shared/partitions.js';
 import { countText } from '../reports.js';
 import { formatSince, formatLevel } from '../../shared/values.js';
 import {
@@ -35,7 +33,7 @@ import {
   shouldWaitForJob,
 } from '../../shared/watch-job.js';
 import { withDaemon } from '../../shared/with-pool.js';
-import { finishInOtherPartitions, printSurvival } from './after-watch.js';
+import { printSurvival } from './after-watch.js';
 import { printMetadata } from './check.js';
 
 /** The next daemon may have to copy the whole index first. */
@@ -67,7 +65,6 @@ export const scrub = remoteCommand('scrub', 'read and verify everything on the d
     '--if-leader': {
       about: "in a cluster: do nothing unless this machine leads the pool's partition",
       clusterName: 'first',
-      conflicts: ['all', 'allPartitions'],
     },
   },
   help: `
@@ -255,21 +252,6 @@ function printResult(output: Output, found: FullScrubResult, clean: boolean, sho
   for (const { disk, reason } of found.skippedDisks) output.line(colours.red(`Disk ${disk} was skipped: ${reason}`));
 }
 
-/** A heal with the name of a cluster waits for all partitions, whatever the scope is. */
-async function healOtherPartitions(session: CommandSession, client: DaemonClient): Promise<void> {
-  const { pool, part } = session;
-  if (part !== undefined) return;
-  const status = await client.request({ verb: 'status' }).catch(ignoreCodes('EACCES'));
-  if (status !== undefined) {
-    if (status.cluster?.name === status.pool) await finishInOtherPartitions(session, status, 'heal');
-    return;
-  }
-  // Every token may ask for this. A single pool refuses it.
-  const scope = await client.request({ verb: 'cluster-scope' }).catch(ignoreNoScope);
-  if (scope?.cluster !== pool) return;
-  await finishInOtherPartitions(session, { pool, cluster: { name: pool, partitions: scope.partitions } }, 'heal');
-}
-
 export const heal = remoteCommand('heal', 'rebuild missing or damaged shards, and confirm that all blobs are intact', {
   clusterName: 'whole',
   takes: {
@@ -296,7 +278,6 @@ If the pool is not mounted, the command opens it and waits until heal ends.`,
   forPartitions(session, jobRequest('heal', given), ({ context, output }, client, opened) => {
     const waits = shouldWaitForJob(given, opened);
     return controlJob(output, client, 'heal', { ...given, waits }, async ({ job }) => {
-      if (waits && job.state === 'done') await healOtherPartitions(context, client);
       if (waits && job.state === 'done') output.lines(await removeRebuiltDisks(context, client));
       if (job.state === 'cancelled') output.line('The heal was cancelled.');
       // While a heal runs, `result` is that of the previous one.

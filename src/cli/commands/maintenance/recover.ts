@@ -566,7 +566,7 @@ async function printClusterReport(
   output.line(`Run "ostraka cluster join ${name}" again on every node. A host that runs does so by itself.`);
   output.warning('the other S3 settings, such as the region, have their defaults. Set them with "ostraka s3 enable".');
   output.warning(
-    'the cluster has no alert receivers. Repeat "ostraka alert add --all" and "ostraka snapshot schedule --all".',
+    'the cluster has no alert receivers. Repeat "ostraka alert add" and "ostraka snapshot schedule".',
   );
 }
 

@@ -60,18 +60,13 @@ const TARGETS = {
   '--format <FORMAT>': { about: "the form of a webhook's request", choices: WEBHOOK_FORMATS },
 } as const;
 
-const OWNER = {
-  ...POOL,
-  '--all': { about: 'in a cluster: use the list of receivers that all partitions and nodes share', meansCluster: true },
-} as const;
-
 export const alert = noun('alert', 'send mail, call a webhook or run a command when a pool has trouble', {
   examples: ['add photos --mail root', 'test photos'],
 }).of([
   command('add', 'add a receiver of alerts', {
     clusterName: 'whole',
     takes: {
-      ...OWNER,
+      ...POOL,
       ...TARGETS,
       '--level <LEVEL>': { about: 'the lowest severity that is sent', choices: SEVERITIES, default: 'warning' },
     },
@@ -92,7 +87,7 @@ OSTRAKA_EVENT_MESSAGE. It must exit with 0 within 30 seconds.`,
       'photos --webhook https://ntfy.sh/my-secret-topic',
       'photos --command /usr/local/bin/page-me --level critical',
     ],
-  }).action(async ({ context, output, pool }, { level, all, ...given }) => {
+  }).action(async ({ context, output, pool, whole }, { level, ...given }) => {
     const targets = await targetsOf(context, given);
     if (targets.length === 0) refuse('EINVAL', 'give one of --mail, --webhook, --webhook-file and --command');
     if (given.format !== undefined && !targets.some(({ type }) => type === 'webhook')) {
@@ -109,11 +104,11 @@ OSTRAKA_EVENT_MESSAGE. It must exit with 0 within 30 seconds.`,
     }));
     for (const each of wanted) checkTarget(each);
 
-    const add = all ? addToCluster : addToPool;
+    const add = whole ? addToCluster : addToPool;
     const runs = wanted.map((each) => async (own: Output) => {
       const receiver = await add(context, each);
       own.line(`Added ${receiverText(receiver)}`);
-      own.line(`Try it: ostraka alert test ${pool} ${receiver.id}${all ? ' --all' : ''}`);
+      own.line(`Try it: ostraka alert test ${context.namesFirstPartition ? `${pool}.0` : pool} ${receiver.id}`);
       own.result(receiver);
     });
     await runInTurns(output, runs);
@@ -121,7 +116,7 @@ OSTRAKA_EVENT_MESSAGE. It must exit with 0 within 30 seconds.`,
   command('set', 'change some options of a receiver, and keep the others', {
     clusterName: 'whole',
     takes: {
-      ...OWNER,
+      ...POOL,
       '<ID>': { about: 'the number that "alert list" shows', parse: parseId },
       ...TARGETS,
       '--mail <ADDRESS>': onlyOne('the new address'),
@@ -134,22 +129,22 @@ OSTRAKA_EVENT_MESSAGE. It must exit with 0 within 30 seconds.`,
       '--test': 'send a test message first, and change nothing if that fails',
     },
     examples: ['photos 1 --level critical', 'photos 1 --smtp-password-file password --test'],
-  }).action(async ({ context, output, usage }, { id, all, test, level, format, ...given }) => {
-    if (all && test) usage('--test works only for the receivers of one pool; run "ostraka alert test" afterwards');
+  }).action(async ({ context, output, usage, whole }, { id, test, level, format, ...given }) => {
+    if (whole && test) usage('--test works only for the receivers of one pool; run "ostraka alert test" afterwards');
     const [to, another] = await targetsOf(context, given);
     if (another !== undefined) usage('a receiver has only one address');
     const change = { to, level, format, smtp: await parseSmtpChange(context, given, given.unset) };
     needsChange(context, change, '--level');
     if (test) await tryChange(context, receiverChangeEdit(id, change));
-    const receiver = all
+    const receiver = whole
       ? await withCluster(context, (client) => client.request({ verb: 'alert-set-all', id, ...change }))
       : await editInPool(context, 'alert-set', { id, level }, receiverChangeEdit(id, change));
     output.line(`Changed ${receiverText(receiver)}, level ${receiver.level}`);
     output.result(receiver);
   }),
-  command('list', 'show the receivers, and whether alerts reach them', { clusterName: 'whole', takes: OWNER }).action(
-    async ({ context, output }, given) => {
-      const all = given.all ? await listOfCluster(context) : await listOfPool(context);
+  command('list', 'show the receivers, and whether alerts reach them', { clusterName: 'whole', takes: POOL }).action(
+    async ({ context, output, whole }) => {
+      const all = whole ? await listOfCluster(context) : await listOfPool(context);
       const rows = all.map(
         ({ id, type, format, receiver, level, pending, failures, error, delivered_at: deliveredAt, dropped }) => {
           const last = deliveredAt === null ? 'nothing delivered yet' : `last delivered ${formatSince(deliveredAt)}`;
@@ -166,9 +161,7 @@ OSTRAKA_EVENT_MESSAGE. It must exit with 0 within 30 seconds.`,
       );
       output.result(all);
       if (rows.length === 0) {
-        output.paragraph(
-          `The pool has no alert receivers. Add one with "ostraka alert add${given.all ? ' --all' : ''}".`,
-        );
+        output.paragraph('The pool has no alert receivers. Add one with "ostraka alert add".');
       } else {
         output.table(['ID', 'TYPE', 'RECEIVER', 'LEVEL', 'PENDING', 'STATE'], rows, [0, 4], 5);
       }
@@ -176,11 +169,11 @@ OSTRAKA_EVENT_MESSAGE. It must exit with 0 within 30 seconds.`,
   ),
   command('remove', 'remove a receiver', {
     clusterName: 'whole',
-    takes: { ...OWNER, '<ID>': { about: 'the number that "alert list" shows', parse: parseId } },
+    takes: { ...POOL, '<ID>': { about: 'the number that "alert list" shows', parse: parseId } },
     examples: ['photos 2'],
-  }).action(async ({ context, folders, output, pool }, { id, all }) => {
+  }).action(async ({ context, folders, output, pool, whole }, { id }) => {
     await readDefinition(folders, pool);
-    const receiver = all
+    const receiver = whole
       ? await withCluster(context, (client) => client.request({ verb: 'alert-remove-all', id }))
       : await editInPool(context, 'alert-remove', { id }, removing(id));
     output.line(`Removed receiver ${id}: ${receiver.type} ${receiver.receiver}`);
@@ -188,12 +181,12 @@ OSTRAKA_EVENT_MESSAGE. It must exit with 0 within 30 seconds.`,
   }),
   remoteCommand('test', 'send a test message now', {
     clusterName: 'whole',
-    takes: { ...OWNER, '[ID]': { about: 'only to this receiver', parse: parseId } },
+    takes: { ...POOL, '[ID]': { about: 'only to this receiver', parse: parseId } },
     help: `
 If the pool is running, its daemon sends the message, as it would an alert.
-With --all, every node sends one.`,
-  }).action(async ({ context, output }, { id, all }) => {
-    const results = all ? await testCluster(context, id) : await testPool(context, id);
+In a cluster, every node sends one.`,
+  }).action(async ({ context, output, whole }, { id }) => {
+    const results = whole ? await testCluster(context, id) : await testPool(context, id);
     const { red, green } = output.colours;
     for (const { id: number, receiver, node, error } of results) {
       const outcome = error === null ? green('delivered') : red(`failed: ${error}`);

@@ -25,7 +25,7 @@ import type { CommandContext } from '../../shared/context.js';
 import type { Output } from '../../shared/output.js';
 import { POOL, parseLast, repeated } from '../../shared/parameters.js';
 import { nowMs } from '../../shared/values.js';
-import { ALL_NODES, noteOwnPart, warnOfMissing, withCluster } from '../whole-cluster.js';
+import { ON_ALL_NODES, noteOwnPart, warnOfMissing, withCluster } from '../whole-cluster.js';
 
 /** Another machine sends the newest line first, so the command holds all matches before it prints them. */
 const REMOTE_LINES_MAX = 100_000;
@@ -34,7 +34,7 @@ export const audit = remoteCommand('audit', "search a pool's log of S3 requests 
   clusterName: 'whole',
   takes: {
     ...POOL,
-    ...ALL_NODES,
+    ...ON_ALL_NODES,
     '--since <TIME>': 'only lines from this time on',
     '--until <TIME>': 'only lines before this time',
     '--user <USER>': repeated('only what this user did, and actions on this user'),
@@ -65,7 +65,7 @@ audit-size limits the log.`,
     'photos --bucket backups --prefix 2031/ --operation DeleteObject',
     'photos --admin --since 2031-05-17 --json',
   ],
-}).action(async ({ context, output, pool, remote }, { since, until, all, partition, ...given }) => {
+}).action(async ({ context, output, pool, remote, whole }, { since, until, partition, ...given }) => {
   const now = nowMs();
   const sinceMs = since === undefined ? undefined : parsePast(since, now);
   const untilMs = until === undefined ? undefined : parsePast(until, now);
@@ -73,7 +73,7 @@ audit-size limits the log.`,
     refuse('EINVAL', '--since must be earlier than --until', 'A date without a time means the start of that day.');
   }
   const options = { ...given, sinceMs, untilMs };
-  if (all || partition !== undefined) {
+  if ((whole !== undefined && !whole.isDown) || partition !== undefined) {
     return withCluster(context, (client) => searchRemotely(output, clusterPages(output, client, partition), options));
   }
   await noteOwnPart(context);

@@ -9,7 +9,6 @@ import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
 import { POOL, repeated } from '../../shared/parameters.js';
 import { warnOfOtherProgram } from '../mounting/service-control.js';
-import { ALL_PARTITIONS } from '../whole-cluster.js';
 
 function printPoint(output: Output, { id, state, message, command, partition }: DoctorCheck): void {
   const { red, green, yellow, cyan } = output.colours;
@@ -43,7 +42,6 @@ export const doctor = remoteCommand('doctor', "show what could still lose a pool
   clusterName: 'whole',
   takes: {
     ...POOL,
-    ...ALL_PARTITIONS,
     '--dismiss <POINT>': repeated('accept an open point, until its cause changes'),
     '--undismiss <POINT>': repeated('open a dismissed point again'),
   },

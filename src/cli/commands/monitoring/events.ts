@@ -16,7 +16,7 @@ import { remoteCommand } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
 import { POOL, parseLast } from '../../shared/parameters.js';
 import { formatTime } from '../../shared/values.js';
-import { ALL_NODES, noteOwnPart, warnOfMissing, withCluster } from '../whole-cluster.js';
+import { ON_ALL_NODES, noteOwnPart, warnOfMissing, withCluster } from '../whole-cluster.js';
 import { ignoreAbsent } from '../../../base/expected-errors.js';
 
 const FOLLOW_POLL_MS = 250;
@@ -29,7 +29,7 @@ export const events = remoteCommand('events', 'show what has happened to a pool'
   clusterName: 'whole',
   takes: {
     ...POOL,
-    ...ALL_NODES,
+    ...ON_ALL_NODES,
     '--last <N>': { about: 'only the last N events', parse: parseLast },
     '-f, --follow': 'keep printing new events',
     '--json': 'print a JSON array or, with --follow, one object on each line',
@@ -39,8 +39,8 @@ The history has the last ${EVENTS_MAX} events: disks that went offline or came b
 damage and its repair, jobs, low space, an overdue scrub and changes of health.
 The pool need not be running. "ostraka alert" delivers events as they happen.`,
   examples: ['photos', 'photos --last 10 --follow'],
-}).action(async ({ context, folders, output, pool, remote }, { last = Infinity, follow = false, all, partition }) => {
-  if (all || partition !== undefined) {
+}).action(async ({ context, folders, output, pool, remote, whole }, { last = Infinity, follow = false, partition }) => {
+  if ((whole !== undefined && !whole.isDown) || partition !== undefined) {
     return withCluster(context, (client) =>
       show(output, clusterEvents(output, client, partition), last, follow, CLUSTER_POLL_MS),
     );

@@ -19,7 +19,7 @@ import { remoteCommand, type CommandSession } from '../../shared/command.js';
 import { exitCodes, failsCheck } from '../../shared/exit-codes.js';
 import { healthWord, allPools, fetchPoolStatus } from '../../shared/health.js';
 import type { Output, Labelled } from '../../shared/output.js';
-import { ignoreNoScope } from '../../shared/partitions.js';
+import { ignoreNoCluster } from '../../shared/partitions.js';
 import { askDaemon } from '../../shared/with-pool.js';
 import {
   uploadsText,
@@ -32,13 +32,12 @@ import {
 } from '../reports.js';
 import { formatSize, formatLevel, present, formatSince } from '../../shared/values.js';
 import { describeJob, lastRunText } from '../../shared/watch-job.js';
-import { ALL_PARTITIONS, withCluster } from '../whole-cluster.js';
+import { withCluster } from '../whole-cluster.js';
 
 export const status = remoteCommand('status', 'show the disks, health and space of a pool, or of all known pools', {
   clusterName: 'whole',
   takes: {
     '[NAME]': 'the pool',
-    ...ALL_PARTITIONS,
     '-v, --verbose': 'also show the FUSE connection, and the count and latency of each operation',
     '--check': 'exit with a non-zero code unless every pool shown is healthy',
     '--json': 'print JSON with stable field names; an array unless a pool is named',
@@ -54,9 +53,8 @@ The disks are probed before the answer is given. Health is one of:
 With --check the exit code is 0 only if the health of every pool shown is good.
 It is 7 for any other health, and if no pool is known.`,
   examples: ['photos', "photos --check >/dev/null || echo 'the pool needs attention'", 'photos --json | jq .problems'],
-}).action(async ({ context, folders, output, remote }, { pool, verbose, all, check = false }) => {
-  if (all) {
-    if (pool === undefined) context.usage("option '--all' needs the name of a cluster");
+}).action(async ({ context, folders, output, remote }, { pool, verbose, check = false }) => {
+  if (context.whole !== undefined) {
     const whole = await clusterStatus(context).catch(failsCheck(check));
     if (check && whole.health !== 'good') process.exitCode = exitCodes.found.code;
     else if (whole.partitions.some(({ error }) => error !== null)) process.exitCode = exitCodes.failed.code;
@@ -85,16 +83,6 @@ It is 7 for any other health, and if no pool is known.`,
     print(output, report);
     if (verbose) printFrontEnd(output, report.front_end);
   }
-
-  // The exit code of a check is that of partition 0 alone, so a check shows no other.
-  const cluster = check ? undefined : reports[0]?.cluster;
-  if (cluster === undefined || cluster.name !== pool || cluster.partitions === 1) return;
-  output.line();
-  try {
-    printCluster(output, await clusterStatus(context));
-  } catch (thrown) {
-    output.warning(`the other partitions were not checked: ${asOperatingError(thrown).message}`);
-  }
 });
 
 const clusterStatus = (session: CommandSession): Promise<ClusterStatus> =>
@@ -106,7 +94,7 @@ async function problemsOfClusters(session: CommandSession, reports: readonly Sta
   for (const name of new Set(reports.flatMap(({ cluster }) => cluster?.name ?? []))) {
     try {
       // The scope of a token may lack the operation.
-      const whole = await askDaemon(session, name, { verb: 'status-all' }).catch(ignoreNoScope);
+      const whole = await askDaemon(session, name, { verb: 'status-all' }).catch(ignoreNoCluster);
       if (whole === undefined) continue;
       const partitions = whole.partitions.map((each) => ({
         ...each,

@@ -34,8 +34,7 @@ MOUNTPOINT/.ostraka/snapshots/SNAPSHOT, with the permissions of that moment.
 
 The commands work whether the pool is mounted, served or not running.
 
-The name of a cluster stands for all its partitions, and NAME.N for one. If
-"ostraka cluster scope" says that the name means partition 0, add --all.
+The name of a cluster stands for all its partitions, and NAME.N for one.
 
 Example:
   ostraka snapshot create photos monday
@@ -53,7 +52,7 @@ Example:
 The snapshot includes every file that was closed or synced before the command.
 It is durable when the command returns.
 
-With --all, each partition takes a snapshot of the same name. They do not show
+In a cluster, each partition takes a snapshot of the same name. They do not show
 exactly the same moment, and if one partition fails, the others keep theirs.`,
     examples: ['photos', 'photos before-upgrade'],
   }).action((session, { snapshot: name, complete }) => {

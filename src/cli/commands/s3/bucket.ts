@@ -308,8 +308,8 @@ async function hasComplianceMode(session: CommandSession, client: DaemonClient, 
 /** Returns the name of the cluster, if the bucket is in one. */
 async function clusterOfBucket(session: CommandSession, { partition }: BucketReport): Promise<string | undefined> {
   if (partition === undefined) return undefined;
-  const scope = await session.send({ verb: 'cluster-scope' }).catch(ignoreAsUnknown);
-  return scope?.cluster ?? clusterOfPartition(session.pool, partitionSuffix(session.pool) ?? 0);
+  const found = await session.send({ verb: 'cluster-partitions' }).catch(ignoreAsUnknown);
+  return found?.cluster ?? clusterOfPartition(session.pool, partitionSuffix(session.pool) ?? 0);
 }
 
 function holderText(pool: string, cluster: string | undefined, { partition }: BucketReport): string {

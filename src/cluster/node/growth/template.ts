@@ -15,7 +15,6 @@ import { settingsRevisionKey } from '../../../metadata/index/schema/pool-rows.js
 import type { ClassDefinition } from '../../../engine/rewriting/classes/pool-classes.js';
 import { budgetKey, scheduleKey } from '../../../pool/jobs/snapshot-scheduler.js';
 import type { Pool } from '../../../pool/pool.js';
-import type { SharedWithLeader } from '../partition/shared-settings.js';
 
 interface Template {
   readonly settings: StoredSettings;
@@ -24,16 +23,13 @@ interface Template {
   readonly quotas: ReadonlyMap<OwnerId, { readonly bytesMax: number | null; readonly inodesMax: number | null }>;
   /** The rows of the targets. Their field `access` is not sealed, because each partition has its own key. */
   readonly targets: readonly TargetRow[];
-  /** An earlier release sends none of these. The schedule and its budget are as their rows have them. */
-  readonly backups?: readonly Backup[];
+  readonly backups: readonly Backup[];
+  /** The schedule and its budget are as their rows have them. */
   readonly schedule?: Uint8Array | undefined;
   readonly budget?: Uint8Array | undefined;
 }
 
-async function read(
-  { index, namespace, settingsStore, secrets, diskSet }: Pool,
-  withSchedule: boolean,
-): Promise<Template> {
+async function read({ index, namespace, settingsStore, secrets, diskSet }: Pool): Promise<Template> {
   // This entry changes nothing. It lets partition 0 notice an etcd that goes back to before the new partition, even if
   // it is idle (I14).
   await index.transact(async (tx) => {
@@ -69,8 +65,8 @@ async function read(
 
   const allBackups = await new Definitions(index, secrets).all();
   const backups = allBackups.filter(({ whole, target }) => whole !== undefined && target.sealed === undefined);
-  const schedule = withSchedule ? await index.get(scheduleKey()) : undefined;
-  const budget = withSchedule ? await index.get(budgetKey()) : undefined;
+  const schedule = await index.get(scheduleKey());
+  const budget = await index.get(budgetKey());
   return { settings, groups, classes, quotas: limits, targets, backups, schedule, budget };
 }
 
@@ -97,7 +93,7 @@ function backupFor(partition: number, backup: Backup): Backup {
 async function apply(
   pool: Pool,
   partition: number,
-  { settings, groups, classes, quotas, targets, backups = [], schedule, budget }: Template,
+  { settings, groups, classes, quotas, targets, backups, schedule, budget }: Template,
 ): Promise<void> {
   const { namespace, secrets, diskSet, index } = pool;
   await pool.changeSettings(settings);
@@ -118,12 +114,9 @@ async function apply(
 }
 
 /** Returns the means to read a partition's definitions as a template, and to apply a template to it. */
-export function createTemplates(
-  pool: Pool,
-  { partition, shared }: { readonly partition: number; readonly shared: SharedWithLeader | undefined },
-): Templates {
+export function createTemplates(pool: Pool, partition: number): Templates {
   return {
-    read: () => read(pool, shared?.scope() === 'all'),
+    read: () => read(pool),
     apply: (template) => apply(pool, partition, template as Template),
   };
 }

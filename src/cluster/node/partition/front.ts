@@ -349,9 +349,8 @@ export class PartitionFront implements RestOfCluster, BackupCluster {
     if (route === undefined || route === 'stores' || route === 'one' || route === 'each') return local();
 
     if (route !== 'accounts' && 'definition' in route) {
-      let scope = request.partitions;
-      if (this.partition === 0) scope ??= this.shared?.scope();
-      if (scope !== 'all') return local();
+      const partitions = request.partitions ?? (this.partition === 0 ? 'all' : 'one');
+      if (partitions === 'one') return local();
       return defineEverywhere(route, request, {
         count: () => this.partitions(),
         ask: (partition, sent) =>

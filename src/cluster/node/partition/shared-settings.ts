@@ -18,7 +18,6 @@ import { decodeRegistryRecord, encodeRegistryRecord } from '../../registry/recor
 import { listPartitions, readRegistry, type ClusterRegistry } from '../../registry/registry.js';
 import { findHosts, hostReports } from '../../registry/hosts.js';
 import { type Machines, readMachines } from '../../registry/report.js';
-import { readClusterScope } from '../../registry/scope.js';
 import type { WatchedCluster } from '../../registry/watch-cluster.js';
 import { DEFAULT_REGION, s3SettingsSchema, type S3Settings } from '../../../pool/config/s3-settings.js';
 import type { ClusterAlerts } from '../../../admin/monitoring/alerts/event-service.js';
@@ -38,7 +37,6 @@ import {
   type ScheduleChange,
 } from '../../../pool/jobs/snapshot-schedule.js';
 import { budgetOfInherited, type InheritedSchedule } from '../../../pool/jobs/snapshot-scheduler.js';
-import type { ClusterNameScope } from '../../../pool/config/cluster-settings.js';
 
 const S3 = 's3';
 const ALERTS = 'alerts';
@@ -171,7 +169,6 @@ export function changeSharedSchedule(
 /** What a partition's daemon reads of the settings and the state that the whole cluster shares. */
 export interface SharedWithLeader extends ClusterAlerts {
   readonly schedule: () => InheritedSchedule | undefined;
-  readonly scope: () => ClusterNameScope;
   /** Reads the settings from etcd again. @throws OperatingError */
   readonly refresh: () => Promise<void>;
 }
@@ -204,7 +201,6 @@ export async function sharedWithLeader(
   return {
     receivers: () => sharedReceivers(view.registry, keys),
     schedule: () => sharedSchedule(view.registry),
-    scope: () => readClusterScope(view.registry),
     refresh: () => readLatest(view),
     problems,
     outages: () => ({

@@ -20,11 +20,9 @@ import { callsOver, serveCalls, type CallServer, type Calling } from '../../part
 import type { Peers } from '../../peers/peers.js';
 import { findHosts, hostNamed, presentHosts } from '../../registry/hosts.js';
 import { listPartitions, readRegistry } from '../../registry/registry.js';
-import { putScope, readClusterScope } from '../../registry/scope.js';
 import {
   type ClusterSettings,
   partitionFolders,
-  type ClusterNameScope,
   serviceSocket,
 } from '../../../pool/config/cluster-settings.js';
 import { DELIVERY_TIMEOUT_MS } from '../../../admin/monitoring/alerts/limits.js';
@@ -113,18 +111,9 @@ export class WholeClusterService implements WholeCluster {
     return missing.map(({ node, reason }) => ({ node: must(node, 'a node was asked'), reason }));
   }
 
-  async scope(wanted: ClusterNameScope | undefined): ReturnType<WholeCluster['scope']> {
-    const { kv, view, cluster } = this.options;
-    if (wanted !== undefined) {
-      await kv.transact([], [putScope(wanted)]);
-      await view.refresh();
-    }
-    return {
-      cluster: cluster.name,
-      partitions: view.partitions,
-      scope: readClusterScope(view.registry),
-      fans_out: true,
-    };
+  partitions(): ReturnType<WholeCluster['partitions']> {
+    const { view, cluster } = this.options;
+    return { cluster: cluster.name, partitions: view.partitions };
   }
 
   status(): Promise<ClusterStatus> {

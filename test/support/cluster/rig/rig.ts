@@ -19,6 +19,8 @@ import type { StoreChange } from './spy-target.js';
 import type { NewKeyReport } from '../../../../src/admin/accounts/reports.js';
 
 export const NAME = 'far';
+/** The name of partition 0. */
+export const FIRST = `${NAME}.0`;
 export const PORTS = { etcd: 2379, etcdPeers: 2380, store: 9000, s3: 8000, peers: 8001 };
 const WAIT_MS = 200_000;
 
@@ -228,7 +230,7 @@ export class Rig {
     Object.assign(member, { prefix: host.prefix }).start('--initial-cluster-state', 'existing');
     await etcd.ready();
     await this.ostraka(this.any(), 'cluster', 'leave', NAME, '--node', old.name);
-    const { disks } = await this.json<StatusReport>(this.any(), 'status', NAME);
+    const { disks } = await this.json<StatusReport>(this.any(), 'status', FIRST);
     const lost = disks.find(({ zone }) => zone === `zone${old.index}`)?.number;
     await this.ostraka(this.any(), 'disk', 'replace', NAME, String(lost), host.store.address(NAME), '--watch');
     await this.#join(host);
