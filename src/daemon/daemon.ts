@@ -30,7 +30,6 @@ import { systemClock, type Cancel } from '../base/async/clock.js';
 import { createCipher } from '../base/crypto/message-cipher.js';
 import { asOperatingError, isErrno, OperatingError, orElse, refuse } from '../base/errors.js';
 import { ensureFolder, linkSocket, poolPaths, unlinkSocket, writePid } from '../pool/config/folders.js';
-import { hasScrubTimer } from '../pool/config/units.js';
 import type { Mount } from '../frontend/api/mount.js';
 import { cleanStaleMount } from '../frontend/fuse/stale-mount.js';
 import { checkNoLeadingSlashes } from '../frontend/s3/protocol/leading-slashes.js';
@@ -171,9 +170,8 @@ export class Daemon {
     };
     const status = (): Promise<StatusReport> => this.status();
     const mounted = (): Mount | undefined => this.#session.mount;
-    const isTimed = (): Promise<boolean> => hasScrubTimer(definition.name, front?.partition);
     const schedules = createSchedules(
-      { ...environment, pool, log, hasScrubTimer: isTimed },
+      { ...environment, pool, log },
       audit,
       () => s3.settings,
       front,

@@ -28,12 +28,10 @@ interface S3Rules {
 }
 
 interface SchedulesOptions extends MigrationOptions {
-  /** Whether systemd starts scrubs too. The simulation has no systemd. */
-  readonly hasScrubTimer?: () => Promise<boolean>;
 }
 
 export function createSchedules(
-  { pool, clock, random, log, hasScrubTimer }: SchedulesOptions,
+  { pool, clock, random, log }: SchedulesOptions,
   audit: Pick<AuditLog, 'recordLifecycle'>,
   s3Settings: () => S3Rules | undefined,
   front?: PartitionFront,
@@ -46,7 +44,6 @@ export function createSchedules(
     clock,
     settings: () => pool.settings,
     presetAt: () => pool.settingsStore.scrubPresetAt,
-    hasTimer: hasScrubTimer,
   });
   const schedules: Schedules = {
     lifecycle: new LifecycleService({

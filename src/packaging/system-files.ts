@@ -29,7 +29,6 @@ export function templateUnits(): Unit[] {
     folders: [config, state],
     command: [DEBIAN_COMMAND],
     environment: {},
-    scrubCalendar: 'monthly',
     user: false,
     key: {},
   });

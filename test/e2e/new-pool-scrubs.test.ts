@@ -1,39 +1,18 @@
-/** A new pool scrubs monthly, until its operator says otherwise. */
+/** A new pool scrubs monthly, and a timer follows the same schedule. */
 import t from 'tap';
-import { join } from 'node:path';
 import { TestPool } from '../support/pool.js';
 
-async function intervalOf(pool: TestPool): Promise<unknown> {
-  const settings = (await pool.json(['settings', pool.name])) as Record<string, unknown>;
-  return settings['scrub-interval'];
-}
-
-/** Resolves with the warnings. */
-async function install(pool: TestPool, ...flags: string[]): Promise<string> {
-  const units = join(pool.root, 'units');
-  const { stderr } = await pool.ostraka(['systemd', 'install', pool.name, '--serve', '--unit-dir', units, ...flags]);
-  return stderr;
-}
-
-t.test('the interval is monthly, and only "--scrub off" ends it', async (t) => {
+t.test('"scrub --if-due" scrubs a closed pool when the setting says so', async (t) => {
   const pool = await TestPool.create(t, { disks: 1 });
-  t.equal(await intervalOf(pool), '30d');
+  const scrubIfDue = () => pool.json(['scrub', pool.name, '--if-due']);
   await pool.ostraka(['settings', pool.name, 'rebuild-after=2h']);
-  await install(pool, '--scrub', 'daemon');
-  await install(pool);
-  t.equal(await intervalOf(pool), '30d');
-  t.match(await install(pool, '--scrub', 'off'), 'scrub-interval is now off');
-  t.equal(await intervalOf(pool), 'off');
-});
+  t.match(await pool.json(['settings', pool.name]), { 'scrub-interval': '30d' });
+  t.same(await scrubIfDue(), { job: null }, 'a new pool has nothing to verify');
 
-t.test('"--scrub off" reaches a pool that was never opened, and spares an interval that was set', async (t) => {
-  const pool = await TestPool.create(t, { disks: 1 });
-  await install(pool, '--scrub', 'off');
-  t.equal(await intervalOf(pool), 'off');
+  await pool.ostraka(['settings', pool.name, 'scrub-interval=off']);
+  t.same(await scrubIfDue(), { job: null });
 
-  const other = await TestPool.create(t, { disks: 1 });
-  await other.mount();
-  await other.ostraka(['settings', other.name, 'scrub-interval=30d']);
-  t.match(await install(other, '--scrub', 'off'), 'scrub-interval=30d still starts scrubs');
-  t.equal(await intervalOf(other), '30d');
+  await pool.ostraka(['settings', pool.name, 'scrub-interval=7d']);
+  t.match(await scrubIfDue(), { job: { state: 'done' } });
+  t.same(await scrubIfDue(), { job: null }, 'the next is due in a week');
 });

@@ -217,10 +217,10 @@ function hardware({ status: { pool, disks } }: DoctorEvidence): Verdict | undefi
   return open(failing.map(({ id }) => id).join(), message, `disk replace ${pool} ${first.number} NEW`, 'disks');
 }
 
-function scrub({ status: { pool }, now, scrubs, scrubIntervalSeconds, boot }: DoctorEvidence): Verdict {
+function scrub({ status: { pool }, now, scrubs, scrubIntervalSeconds }: DoctorEvidence): Verdict {
   const last = scrubs.find(({ outcome }) => outcome === 'done')?.finishedAt;
   const isRecent = last !== undefined && Math.abs(now - last) < SCRUB_OVERDUE_SECONDS;
-  if (scrubIntervalSeconds === 0 && boot?.startsScrubTimer !== true) {
+  if (scrubIntervalSeconds === 0) {
     const message = isRecent
       ? `The last scrub ended ${formatTimeSpan(now - last)} ago, but the pool has no scrub schedule. ` +
         'Dismiss this if a timer starts the scrubs.'
@@ -229,8 +229,7 @@ function scrub({ status: { pool }, now, scrubs, scrubIntervalSeconds, boot }: Do
   }
 
   if (isRecent) {
-    const next =
-      scrubIntervalSeconds === 0 ? 'its timer is enabled' : `one starts every ${formatTimeSpan(scrubIntervalSeconds)}`;
+    const next = `one starts every ${formatTimeSpan(scrubIntervalSeconds)}`;
     return covered(`A scrub verified all data ${formatTimeSpan(now - last)} ago, and ${next}.`);
   }
 

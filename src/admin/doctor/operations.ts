@@ -14,6 +14,7 @@ import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import { dismissedKey, encodeSetting, jsonSetting } from '../../metadata/index/schema/pool-rows.js';
 import { clusterOfPartition } from '../../pool/config/partition-name.js';
 import { readBootState } from '../../pool/config/units.js';
+import { timedScrubSeconds } from '../../pool/jobs/scrub-schedule.js';
 import type { StatusReport } from '../monitoring/api/status-report.js';
 import type { OperationContext } from '../api/operation-context.js';
 import { isInOwnMount } from '../api/own-mount.js';
@@ -116,12 +117,15 @@ async function findings(context: OperationContext): Promise<DoctorFinding[]> {
 
   const leftOut = await pool.namespace.snapshots.exclusions.list();
 
+  const boot = context.isServer || context.cluster !== undefined ? undefined : await readBootState(status.pool);
+  const hasTimer = boot?.startsScrubTimer === true;
+
   const { examinePool } = await import('./examine.js');
   return examinePool({
     status,
     now: clock.now().seconds,
     scrubs: pool.jobs.history('scrub'),
-    scrubIntervalSeconds: pool.settings.scrubIntervalMs / 1000,
+    scrubIntervalSeconds: hasTimer ? timedScrubSeconds(pool.settingsStore.stored) : pool.settings.scrubIntervalMs / 1000,
     rebuildAfterSeconds: pool.settings.rebuildAfterMs / 1000,
     rebuildObstacles: await pool.deadDisks.outlook(neighbours.sharedDisks),
     neighbours: neighbours.pools,
@@ -135,7 +139,7 @@ async function findings(context: OperationContext): Promise<DoctorFinding[]> {
       problems: (await context.cluster.shared?.problems()) ?? [],
     },
     backupKeys,
-    boot: context.isServer || context.cluster !== undefined ? undefined : await readBootState(status.pool),
+    boot,
     fleeting: await fleetingPlaces(context, status, addresses),
     excluded: excludedEverywhere(definitions),
     withoutSnapshots: leftOut

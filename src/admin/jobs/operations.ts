@@ -9,8 +9,7 @@ import { SCRUB_DAYS_USUAL } from '../../engine/durability/limits.js';
 import type { Deadline } from '../../engine/durability/scrub/deadline.js';
 import { jobReportSchema } from '../monitoring/api/status-report.js';
 import { CONTROL_NAME } from '../../engine/namespace/api/namespace.js';
-import { hasScrubTimer } from '../../pool/config/units.js';
-import { nextScrub, scrubWaitSeconds } from '../../pool/jobs/scrub-schedule.js';
+import { nextScrub, timedScrubSeconds } from '../../pool/jobs/scrub-schedule.js';
 import type { Pool } from '../../pool/pool.js';
 import type { OperationContext } from '../api/operation-context.js';
 import { probeDisksNow } from '../api/members.js';
@@ -197,17 +196,23 @@ export const jobOperations = [
     answer: v.object({
       days: count,
       next_at: about('When the next scrub is due, in seconds since 1970.', v.nullable(count)),
+      is_due: about('A timer should start a scrub now.', v.optional(flag)),
       is_preset: about('The pool began with this interval, and nobody has set it since.', v.optional(flag)),
     }),
     audit: { fields: ['days'] },
-    async run({ pool, name, clock, cluster }, request) {
+    async run({ pool, clock }, request) {
       if (request.days !== undefined) await pool.changeSettings({ scrubIntervalMs: request.days * DAY_MS });
       const days = pool.settings.scrubIntervalMs / DAY_MS;
-      const { scrubPresetAt } = pool.settingsStore;
-      const hasTimer = await hasScrubTimer(name, cluster?.partition);
-      const waitSeconds = scrubWaitSeconds(pool.settings.scrubIntervalMs, hasTimer);
-      const nextAt = nextScrub(pool.jobs.history('scrub'), waitSeconds, clock.now().seconds, scrubPresetAt);
-      return { days, next_at: days === 0 ? null : nextAt, is_preset: scrubPresetAt !== undefined };
+      const { scrubPresetAt, stored } = pool.settingsStore;
+      const { seconds } = clock.now();
+      const intervalSeconds = timedScrubSeconds(stored);
+      const nextAt = nextScrub(pool.jobs.history('scrub'), intervalSeconds, seconds, scrubPresetAt);
+      return {
+        days,
+        next_at: days === 0 ? null : nextAt,
+        is_due: intervalSeconds > 0 && nextAt <= seconds,
+        is_preset: scrubPresetAt !== undefined,
+      };
     },
   }),
   operation({

@@ -40,10 +40,7 @@ export const PACE_SLEEP_MS_MIN = 2;
 export const PACE_LIGHT_LOAD = 0.3;
 /** From this load on, the users want all that the pool can do, and a job takes only its least share of the time. */
 export const PACE_HEAVY_LOAD = 0.8;
-/**
- * A scrub must end within this time if nothing tells its schedule. The timer of `systemd install` is monthly by
- * default.
- */
+/** A scrub must end within this time if the pool has no schedule. */
 export const SCRUB_DAYS_USUAL = 30;
 /**
  * The least share of the time that scrub, rebalance and any job with low priority get in a busy pool. It leaves the

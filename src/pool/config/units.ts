@@ -6,7 +6,6 @@ import { orElse } from '../../base/errors.js';
 import { exists } from '../../base/owned-files.js';
 import { ownUid } from './folders.js';
 import { readFstabLines } from './fstab.js';
-import { clusterOfPartition } from './partition-name.js';
 
 /** Returns the names of a pool's units. */
 export function unitNames(pool: string): { readonly service: string; readonly scrub: string; readonly timer: string } {
@@ -52,15 +51,6 @@ async function isWanted(target: string, unit: string): Promise<boolean> {
   return exists(link).catch(orElse(false));
 }
 
-/**
- * Whether systemd starts the scrubs of a pool.
- * @param partition the pool's number in a cluster, whose partitions have one timer
- */
-export async function hasScrubTimer(pool: string, partition = 0): Promise<boolean> {
-  const { timer } = unitNames(clusterOfPartition(pool, partition));
-  return (await isManaged()) && isWanted('timers', timer);
-}
-
 /** Whether this machine starts a pool, and its scrub timer, at boot. */
 export interface BootState {
   readonly startsPool: boolean;
@@ -73,9 +63,9 @@ export interface BootState {
  */
 export async function readBootState(pool: string): Promise<BootState | undefined> {
   if (!(await isManaged())) return undefined;
-  const { service } = unitNames(pool);
+  const { service, timer } = unitNames(pool);
   const fstab = await readFstabLines(pool);
   const isInFstab = fstab.some(({ options }) => !options.includes('noauto'));
   const hasService = await isWanted(ownUid() === 0 ? 'multi-user' : 'default', service);
-  return { startsPool: hasService || isInFstab, startsScrubTimer: await hasScrubTimer(pool) };
+  return { startsPool: hasService || isInFstab, startsScrubTimer: await isWanted('timers', timer) };
 }

@@ -1,6 +1,7 @@
 /**
  * Starts a scrub whenever the setting `scrub-interval` has passed since the last one began, whoever started that. A new
- * pool has nothing to verify, so its first scrub is due one interval after its first opening.
+ * pool has nothing to verify, so its first scrub is due one interval after its first opening. The systemd timer asks
+ * `nextScrub` too, through `ostraka scrub --if-due`, which reaches a pool that is not running.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { DAY_SECONDS } from '../../base/limits.js';
@@ -8,7 +9,7 @@ import type { TaskSpec } from '../../base/tasks/task.js';
 import type { JobRun } from '../../engine/durability/jobs/progress.js';
 import type { Deadline } from '../../engine/durability/scrub/deadline.js';
 import type { ScrubResult } from '../../engine/durability/scrub/scrub.js';
-import { MONTHLY_SCRUB_MS, SCRUB_DAYS_MAX } from '../config/settings.js';
+import { MONTHLY_SCRUB_MS, type StoredSettings } from '../config/settings.js';
 import type { JobRunner } from './jobs.js';
 
 const POLL_MS = 5000;
@@ -49,13 +50,9 @@ export function nextScrub(
   );
 }
 
-/**
- * Returns the seconds after which the daemon starts a scrub. A month may have 31 days, so a monthly interval would end
- * just before a monthly timer fires, and both would scrub. The daemon then steps in only if the timer has failed to.
- */
-export function scrubWaitSeconds(scrubIntervalMs: number, hasTimer: boolean): number {
-  const leavesToTimer = hasTimer && scrubIntervalMs >= MONTHLY_SCRUB_MS;
-  return leavesToTimer ? SCRUB_DAYS_MAX * DAY_SECONDS : scrubIntervalMs / 1000;
+/** Returns the interval that applies if a timer asks. A pool that has never had the setting is scrubbed monthly. */
+export function timedScrubSeconds({ scrubIntervalMs = MONTHLY_SCRUB_MS }: StoredSettings): number {
+  return scrubIntervalMs / 1000;
 }
 
 export interface ScrubScheduleOptions {
@@ -64,21 +61,15 @@ export interface ScrubScheduleOptions {
   readonly settings: () => { readonly scrubIntervalMs: number };
   /** See `PoolSettings.scrubPresetAt`. */
   readonly presetAt?: () => number | undefined;
-  /** Whether a systemd timer starts scrubs too. */
-  readonly hasTimer?: (() => Promise<boolean>) | undefined;
 }
 
 /** Returns the background task that starts scrubs. */
-export function scrubSchedule({ jobs, clock, settings, presetAt, hasTimer }: ScrubScheduleOptions): TaskSpec {
+export function scrubSchedule({ jobs, clock, settings, presetAt }: ScrubScheduleOptions): TaskSpec {
   const step = async (): Promise<void> => {
     const { scrubIntervalMs } = settings();
     const { seconds } = clock.now();
     if (scrubIntervalMs === 0 || jobs.isActive('scrub')) return;
-    const isDueAfter = (waitSeconds: number): boolean =>
-      nextScrub(jobs.history('scrub'), waitSeconds, seconds, presetAt?.()) <= seconds;
-    if (!isDueAfter(scrubIntervalMs / 1000)) return;
-    const isTimed = (await hasTimer?.()) === true;
-    if (!isDueAfter(scrubWaitSeconds(scrubIntervalMs, isTimed))) return;
+    if (nextScrub(jobs.history('scrub'), scrubIntervalMs / 1000, seconds, presetAt?.()) > seconds) return;
     const deadline: Deadline = { from: seconds, at: seconds + scrubIntervalMs / 1000 };
     await jobs.start('scrub', { deadline });
   };

@@ -168,9 +168,6 @@ t.test('alerts', async (t) => {
   for (const receivers of [[], 'the file is damaged']) t.equal(open({}, { receivers }), 'alerts');
   t.equal(open({ state: 'unmounted' }), 'running');
   t.equal(open({}, { boot: { startsPool: false, startsScrubTimer: false } }), 'boot');
-  const withTimer = { boot: { startsPool: true, startsScrubTimer: true }, scrubIntervalSeconds: 0 };
-  t.equal(open({}, withTimer), '');
-  t.equal(open({}, { ...withTimer, scrubs: [] }), 'scrub');
 });
 
 t.test('a new trouble has another cause than a dismissed one', async (t) => {

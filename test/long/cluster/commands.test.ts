@@ -91,7 +91,7 @@ t.test('ordinary commands work on every node', async (t) => {
   });
   t.match(
     (await one.ostraka(['systemd', 'install', CLUSTER, '--serve', '--print'])).stdout,
-    /serve near --foreground[^]*scrub near\.1 --watch --within \d+d --if-leader/,
+    /serve near --foreground[^]*scrub near\.1 --watch --if-due --if-leader/,
   );
   t.match(await one.ostraka(['destroy', CLUSTER], true), { stderr: /belongs to a cluster/ });
   t.match(await one.ostraka(['serve', CLUSTER], true), { code: 4 });

@@ -74,6 +74,7 @@ async function replaceDeadDisk(t: Test, server: Server, { mails }: MailServer): 
 
 async function scrub(t: Test, server: Server): Promise<void> {
   await server.container.write(`/etc/systemd/system/${SCRUB}.d/test.conf`, NORMAL_PRIORITY);
+  await server.shell(`sed -i 's/ --if-due//' /etc/systemd/system/${SCRUB}`);
   await server.shell(`systemctl daemon-reload; systemctl start ${SCRUB}; journalctl --sync`);
   t.match(await server.container.journal('-u', SCRUB), /3 disks read[^]*No record is damaged or missing/);
 }

@@ -51,7 +51,7 @@ async function createLab(server: Server): Promise<Lab> {
     mkdir -p /lab/{1..6} /srv/lab
     (umask 077; for key in lab second backup; do head -c 256 /dev/urandom >$key.key; done)
     ostraka init lab --disk /lab/{1..6} --encrypt --key-file lab.key
-    ostraka systemd install lab /srv/lab --key-file /root/lab.key --scrub off --enable`);
+    ostraka systemd install lab /srv/lab --key-file /root/lab.key --enable`);
   const socket = await server.connect('lab');
   try {
     const named = [...scopeNames(operations)].flatMap(([name, byPattern]) => (byPattern ? [] : [name]));

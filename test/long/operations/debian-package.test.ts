@@ -165,7 +165,7 @@ t.test('the Debian package', { skip }, async (t) => {
     );
     await appendFile(container.file('/etc/fstab'), `${await machine.sh('ostraka systemd fstab fstab /srv/fstab')}\n`);
     await machine.sh('systemctl daemon-reload; systemctl start srv-fstab.mount ostraka-scrub@template');
-    t.match(await machine.sh('ostraka status template --json'), /"kind": "scrub"/);
+    t.match(await container.journal('-u', 'ostraka-scrub@template'), 'No scrub of pool "template" is due');
     // The container's /dev/fuse is the host's, whose mode may be private.
     await machine.sh('mknod -m 666 /dev/fuse-for-users c 10 229; mount --bind /dev/fuse-for-users /dev/fuse');
     t.match(

@@ -13,9 +13,9 @@ t.test('a service without a timer takes the mount over', { skip: await cannotBoo
   };
   await container.boot(disks.map((from, at) => ({ from, to: `/media/${at}` })));
   await setUp('--disk', '/media/{0...2}', '--no-boot');
-  const commands = ['ostraka unmount nas', 'ostraka systemd install nas /srv/nas --scrub daemon --enable'];
+  const commands = ['ostraka unmount nas', 'ostraka systemd install nas /srv/nas --enable'];
   t.match(await setUp(), { plan: { length: 1, 0: { commands } }, undone: { length: 0 } });
   t.equal(await container.show('ostraka@nas.service', 'ActiveState'), 'active');
-  t.equal(await container.show('ostraka-scrub@nas.timer', 'LoadState'), 'not-found');
+  t.equal(await container.show('ostraka-scrub@nas.timer', 'ActiveState'), 'active');
   t.match(await setUp(), { plan: { length: 0 } });
 });

@@ -139,7 +139,7 @@ t.test('a service is installed again', { skip: (await cannotBoot()) ?? false }, 
 
   await t.test("a user's unit waits for a disk that the system is still mounting", async (t) => {
     const unused = { mountpoint: undefined, mountOptions: '', folders: [], command: [], environment: {} };
-    const [unit] = buildUnits({ ...unused, pool: 'p', scrubCalendar: '', user: true, diskMounts: ['/mnt/la-te'] });
+    const [unit] = buildUnits({ ...unused, pool: 'p', user: true, diskMounts: ['/mnt/la-te'] });
     const wait = /^ExecStartPre=-timeout .*/m.exec(unit?.text ?? '')?.[0];
     const service = (name: string, lines: string): Promise<void> =>
       container.write(`/etc/systemd/system/${name}.service`, `[Service]\nType=oneshot\n${lines}\n`);

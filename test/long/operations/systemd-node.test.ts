@@ -109,6 +109,7 @@ t.test('a node as a service', { skip, timeout: 1_100_000 }, async (t) => {
     '[Timer]\nOnActiveSec=1s\nRandomizedDelaySec=0\nAccuracySec=100ms\n',
   );
   await container.write(`/etc/systemd/system/${SCRUB}.d/test.conf`, NORMAL_PRIORITY);
+  await container.run(['sed', '-i', 's/ --if-due//', `/etc/systemd/system/${SCRUB}`]);
   await systemctl('daemon-reload');
   await systemctl('restart', TIMER);
   await shows(SCRUB, 'InactiveEnterTimestampMonotonic', /^[1-9]/);

@@ -239,6 +239,7 @@ t.test('a pool as a service', { skip }, async (t) => {
   t.equal((await container.run(['cat', join(MOUNTPOINT, 'held')])).stdout, 'content\n');
   await container.run(['rm', join(MOUNTPOINT, 'held')]);
 
+  await container.run(['sed', '-i', 's/ --if-due//', '/etc/systemd/system/ostraka-scrub@photos.service']);
   await machine.dropIn(
     'ostraka-scrub@photos.timer',
     '[Timer]\nOnActiveSec=1s\nRandomizedDelaySec=0\nAccuracySec=100ms\n',

@@ -48,7 +48,7 @@ t.test('a scheduled scrub is given the end of its interval', async (t) => {
 });
 
 /** Returns the days on which scrubs begin, in a pool that was first opened on day 0. */
-async function scrubDays(intervalDays: number, timerDays?: readonly number[]): Promise<number[]> {
+async function scrubDays(intervalDays: number, byHand: readonly number[] = []): Promise<number[]> {
   const runs: JobRun[] = [];
   let day = 0;
   const start = async (): Promise<void> => void runs.unshift(run('done', day, day));
@@ -57,19 +57,15 @@ async function scrubDays(intervalDays: number, timerDays?: readonly number[]): P
     clock: { now: () => ({ seconds: day * DAY, nanoseconds: 0 }) },
     settings: () => ({ scrubIntervalMs: intervalDays * DAY * 1000 }),
     presetAt: () => 0,
-    hasTimer: async () => timerDays !== undefined,
   });
   for (; day <= 120; day++) {
-    if (timerDays?.includes(day) === true) await start();
+    if (byHand.includes(day)) await start();
     await schedule.step(false);
   }
   return runs.map(({ startedAt }) => startedAt / DAY).reverse();
 }
 
-t.test('a new pool is scrubbed once a month, with or without a timer', async (t) => {
-  const firstsOfMonths = [31, 59, 90, 120];
+t.test('a new pool is scrubbed once a month', async (t) => {
   t.same(await scrubDays(30), [30, 60, 90, 120]);
-  t.same(await scrubDays(30, firstsOfMonths), firstsOfMonths);
-  t.same(await scrubDays(30, []), [35, 70, 105], 'the timer does not fire');
-  t.same(await scrubDays(20, [31]), [20, 31, 51, 71, 91, 111], 'a shorter interval holds');
+  t.same(await scrubDays(20, [31]), [20, 31, 51, 71, 91, 111], 'a scrub by hand counts');
 });

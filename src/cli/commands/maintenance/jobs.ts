@@ -66,6 +66,7 @@ export const scrub = remoteCommand('scrub', 'read and verify everything on the d
       about: "in a cluster: do nothing unless this machine leads the pool's partition",
       clusterName: 'first',
     },
+    '--if-due': { about: 'do nothing unless a scrub is due by the setting scrub-interval', clusterName: 'refused' },
   },
   help: `
 Scrub first verifies and repairs the pool's metadata on every disk: the
@@ -101,7 +102,12 @@ Examples:
   ostraka scrub photos --priority high   do not give way to users
   ostraka scrub photos --pause           pause until --resume, across unmounts
   ostraka scrub photos --status --json   show the progress and the last runs`,
-}).action(async (session, { ifLeader, within, ...given }) => {
+}).action(async (session, { ifLeader, ifDue, within, ...given }) => {
+  const schedule = ifDue ? await session.send({ verb: 'scrub-schedule' }) : undefined;
+  if (schedule?.is_due === false) {
+    session.output.line(`No scrub of pool "${session.pool}" is due.`);
+    return session.output.result({ job: null });
+  }
   const options = within === undefined ? undefined : { within };
   let watching = false;
   const attempt = (controls: Controls): Promise<void> =>

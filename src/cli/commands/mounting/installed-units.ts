@@ -19,8 +19,6 @@ export interface Installed {
   readonly mountpoint: string | undefined;
   readonly mountOptions: string;
   readonly key: UnitKey;
-  /** A calendar event, or "daemon" without a timer. */
-  readonly scrub: string;
   /** The units that the service waits for. */
   readonly wants: readonly string[];
   /** The names of the environment variables. */
@@ -68,11 +66,9 @@ export async function readInstalled(
   pool: string,
   unit = unitNames(pool).service,
 ): Promise<Installed | undefined> {
-  const names = unitNames(pool);
   const service = await readFile(join(folder, unit), 'utf8').catch(ignoreAbsent);
   // A masked unit is empty.
   if (!service) return undefined;
-  const timer = await readFile(join(folder, names.timer), 'utf8').catch(ignoreAbsent);
   const words = valuesOf(service, 'ExecStart=').flatMap(wordsOf);
   const lastOperand = words[words.indexOf('--foreground') - 1];
   const assignments = valuesOf(service, 'Environment=').flatMap(wordsOf);
@@ -82,7 +78,6 @@ export async function readInstalled(
     mountpoint: lastOperand === pool ? undefined : lastOperand,
     mountOptions: wordAfter(words, '-o') ?? '',
     key: parseUnitKey(service, pool),
-    scrub: valuesOf(timer ?? '', 'OnCalendar=').at(-1) ?? 'daemon',
     wants: valuesOf(service, 'Wants='),
     variables: assignments.map((each) => each.replace(/=.*/s, '')),
   };

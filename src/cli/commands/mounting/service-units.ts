@@ -60,10 +60,6 @@ export interface UnitOptions {
    * connections.
    */
   readonly environment: Readonly<Record<string, string>>;
-  /** When to scrub, as a calendar event of systemd.time(7). */
-  readonly scrubCalendar: string;
-  /** The least time between two runs of the timer, within which a scrub must end. */
-  readonly scrubDays?: number | undefined;
   /** The units are for a user's service manager, where mounting goes through fusermount3. */
   readonly user: boolean;
   /** Present if the pool is encrypted, or may be. */
@@ -430,8 +426,7 @@ export function hostUnit(cluster: string, options: UnitOptions): string {
 function scrubText(options: UnitOptions): string {
   const { pool, command, user } = options;
   const { service, timer } = unitNames(pool);
-  const flags = ['--watch'];
-  if (options.scrubDays !== undefined) flags.push('--within', `${options.scrubDays}d`);
+  const flags = ['--watch', '--if-due'];
   return lines(
     head(options, 'The scrub'),
     `# ${timer} starts it.`,
@@ -471,7 +466,8 @@ function timerText(options: UnitOptions): string {
     `Description=Periodic scrub of Ostraka pool ${options.pool}`,
     '',
     '[Timer]',
-    `OnCalendar=${options.scrubCalendar}`,
+    '# A scrub starts only if the setting scrub-interval says that it is due.',
+    'OnCalendar=daily',
     '# Catch up on a run that was missed while the machine was off.',
     'Persistent=true',
     '# Spread the scrubs of different pools and machines over time.',

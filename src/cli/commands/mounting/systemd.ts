@@ -2,14 +2,11 @@
  * `ostraka systemd`: installs and removes the units with which systemd mounts a pool at boot, restarts its daemon and
  * scrubs it.
  */
-import { readFile, rm, stat } from 'node:fs/promises';
+import { rm, stat } from 'node:fs/promises';
 import { resolve, dirname, isAbsolute, join } from 'node:path';
-import { systemClock } from '../../../base/async/clock.js';
-import { crashOnBug, OperatingError, orElse, refuse } from '../../../base/errors.js';
+import { crashOnBug, OperatingError, refuse } from '../../../base/errors.js';
 import { ignoreAbsent } from '../../../base/expected-errors.js';
-import { exists } from '../../../base/owned-files.js';
 import { printable, shellWordForMessage } from '../../../base/printable.js';
-import { checkCalendar, shortestGapDays } from '../../../base/values/calendar.js';
 import { findHost } from '../../../cluster/hosts/machine/host.js';
 import { connectionVariables, secretVariables } from '../../../pool/config/connection-variables.js';
 import { ownUid, type Folders } from '../../../pool/config/folders.js';
@@ -33,7 +30,6 @@ import { chooseUnitKey } from './boot-keys.js';
 import { installHelpers, HELPER_FOLDER } from './install-helper.js';
 import { keptMountOptions, readInstalled, type Installed } from './installed-units.js';
 import { type MountContext, namedSource } from './mount.js';
-import { endPresetScrubs } from './preset-scrubs.js';
 import { releaseMountpoint, reserveForService } from './reserve-mountpoint.js';
 import { checkRunningService, enableService, LINGER_WARNING, scope, systemctl } from './service-control.js';
 import { buildUnits, fstabLine, type NodeMountUnit, type UnitOptions, type UnitKey } from './service-units.js';
@@ -42,13 +38,9 @@ import { replaceFile, listRequiredMounts, ownCommand, fstabEntries, readText } f
 /** The service must use the same directories as this command. */
 const FOLDER_VARIABLES = ['OSTRAKA_CONFIG_DIR', 'OSTRAKA_STATE_DIR', 'OSTRAKA_RUN_DIR'];
 
-const isScrubOff = (calendar: string | undefined): boolean => calendar?.trim().toLowerCase() === 'off';
-/** The setting `scrub-interval` then starts the scrubs, if anything does. */
-const isNoTimer = (calendar: string): boolean => isScrubOff(calendar) || calendar.trim().toLowerCase() === 'daemon';
-
 export const systemd = noun(
   'systemd',
-  'run a pool as a service that is mounted at boot, monitored, and scrubbed monthly',
+  'run a pool as a service that is mounted at boot, monitored, and scrubbed',
   {
     examples: ['install photos /srv/photos --enable'],
   },
@@ -63,19 +55,14 @@ export const systemd = noun(
       '--enable': 'start the service now and at every boot',
       '--unit-dir <DIR>':
         'the directory for the units (default: /etc/systemd/system for root, otherwise ~/.config/systemd/user)',
-      '--scrub <CALENDAR>': 'when to scrub: a calendar event of systemd.time(7), daemon or off (default: monthly)',
       '--credential <FILE>': 'unlock an encrypted pool with this file from "systemd-creds encrypt --name=ostraka-NAME"',
     },
     help: `
 Run as root, it also writes /sbin/mount.ostraka, so that "mount -t ostraka" and
 lines in /etc/fstab work.
 
-If the pool has units already, their mount options, key and scrub schedule stay
-until you give others.
-
-"--scrub daemon" installs no timer, and leaves the scrubs to the setting
-scrub-interval. "--scrub off" also turns that setting off, unless you have set
-it yourself.
+If the pool has units already, their mount options and key stay until you give
+others. The setting scrub-interval decides when the pool is scrubbed.
 
 On a node of a cluster, MOUNTPOINT gives the service ostraka-mount@NAME, which
 only mounts the cluster or a partition. It starts after the node's service.
@@ -100,14 +87,10 @@ Example:
     const choices =
       installed === undefined
         ? given
-        : await withKept(context, pool, installed, { ...given, isMounted: !serve, isNodeMount });
+        : await withKept(context, pool, installed, { ...given, isMounted: !serve });
     const options = await unitOptions(context, pool, mountpoint, choices);
     if (installed !== undefined) warnOfDropped(context, installed, options);
-    const { timer } = unitNames(pool);
-    const hasTimer = !isNodeMount && !isNoTimer(options.scrubCalendar);
-    const units = buildUnits(options)
-      .filter(({ name }) => hasTimer || name !== timer)
-      .map(({ name, text }) => ({ path: join(folder, name), text }));
+    const units = buildUnits(options).map(({ name, text }) => ({ path: join(folder, name), text }));
     const result = { pool, mountpoint: options.mountpoint ?? null, units };
     if (print) {
       output.fileText(units.map(({ path, text }) => `# ${printable(path)}\n${text.trimEnd()}`).join('\n\n'));
@@ -115,8 +98,7 @@ Example:
     }
     if (options.mountpoint !== undefined) await checkDirectory(options.mountpoint);
     await checkRunningService(output, installed, options, enable);
-    // The service comes last, because a service without a timer means "--scrub daemon" to the next installation.
-    for (const { path, text } of [...units].reverse()) await replaceFile(path, text, 0o644);
+    for (const { path, text } of units) await replaceFile(path, text, 0o644);
     for (const { path } of units) output.line(`wrote ${path}`);
     await recordSuccess(context, pool, 'systemd-install', { folder, mountpoint: options.mountpoint });
     const formerMountpoint = installed?.mountpoint === options.mountpoint ? undefined : installed?.mountpoint;
@@ -138,13 +120,8 @@ Example:
         );
       }
     }
-    if (!hasTimer && !isNodeMount && (await exists(join(folder, timer)))) {
-      if (await isManaged()) await systemctl(['disable', '--now', timer]);
-      await rm(join(folder, timer));
-    }
-    if (isScrubOff(given.scrub)) await endPresetScrubs(context, pool);
 
-    const started = hasTimer ? [service, timer] : [service];
+    const started = isNodeMount ? [service] : [service, unitNames(pool).timer];
     if (await isManaged()) await systemctl(['daemon-reload']);
     if (enable) {
       await enableService(context, options, started);
@@ -182,7 +159,6 @@ Example:
 
 interface Choices {
   readonly options: readonly string[];
-  readonly scrub?: string | undefined;
   readonly credential?: string | undefined;
 }
 
@@ -191,7 +167,7 @@ async function withKept(
   context: CommandContext,
   pool: string,
   installed: Installed,
-  given: Choices & { readonly isMounted: boolean; readonly isNodeMount: boolean },
+  given: Choices & { readonly isMounted: boolean },
 ): Promise<Choices> {
   const { encryption } = await readDefinition(context.folders, pool);
   const givenKey = context.keyFile ?? parseMountOptions(given.options).keyFile ?? given.credential;
@@ -201,13 +177,11 @@ async function withKept(
     options.length > 0 && `-o ${options.join(',')}`,
     key.file !== undefined && `--key-file ${shellWordForMessage(key.file)}`,
     key.credential !== undefined && `--credential ${shellWordForMessage(key.credential)}`,
-    given.scrub === undefined && !given.isNodeMount && `--scrub ${shellWordForMessage(installed.scrub)}`,
   );
   if (kept.length > 0) context.output.note(`These options of the installed units stay: ${kept.join(' ')}`);
   context.keyFile ??= key.file;
   return {
     options: [...options, ...given.options],
-    scrub: given.isNodeMount ? given.scrub : (given.scrub ?? installed.scrub),
     credential: given.credential ?? key.credential,
   };
 }
@@ -258,17 +232,15 @@ export async function unitOptions(
   context: MountContext,
   pool: string,
   mountpoint: string | undefined,
-  { options: optionLists, scrub, credential }: Choices,
+  { options: optionLists, credential }: Choices,
 ): Promise<UnitOptions> {
   const { folders } = context;
-  const scrubCalendar = scrub ?? 'monthly';
-  const scrubDays = isNoTimer(scrubCalendar) ? undefined : await checkScrubCalendar(scrubCalendar);
   const physical = await pathResolver();
   const definition = await readDefinition(folders, pool);
   context.keyFile ??= parseMountOptions(optionLists).keyFile;
   const nodeMount = mountpoint === undefined ? undefined : await nodeMountUnit(context, definition);
-  if (nodeMount !== undefined && (scrub ?? credential ?? context.keyFile) !== undefined) {
-    refuse('EINVAL', 'the mount of a cluster takes neither a key nor --scrub', "They belong to the node's service.");
+  if (nodeMount !== undefined && (credential ?? context.keyFile) !== undefined) {
+    refuse('EINVAL', 'the mount of a cluster takes no key', "It belongs to the node's service.");
   }
   const key = nodeMount === undefined ? await chooseUnitKey(context, definition, credential) : undefined;
   const places = nodeMount === undefined ? definition.members.map(({ directory }) => directory) : [];
@@ -309,8 +281,6 @@ export async function unitOptions(
     onNfs: neededPaths.some((path) => findMountOfPath(table, path)?.type.startsWith('nfs')),
     partitions: nodeMount === undefined ? await partitionPools(folders, definition) : undefined,
     nodeMount,
-    scrubCalendar: scrubCalendar.trim(),
-    scrubDays,
     user: ownUid() !== 0,
     key,
   };
@@ -404,33 +374,4 @@ async function uninstall(
   await recordSuccess(context, name, 'systemd-uninstall', { folder });
   if (managed) await systemctl(['daemon-reload']);
   output.result({ pool: name, removed: there.map((unit) => join(folder, unit)) });
-}
-
-/** systemd accepts a name from the time zone database, or an abbreviation of the machine's own zone, such as CEST. */
-async function isTimeZone(word: string): Promise<boolean> {
-  const read = (path: string): Promise<string> => readFile(path, 'latin1').catch(orElse(''));
-  const namedZone = await read(`/usr/share/zoneinfo/${word}`);
-  if (namedZone.startsWith('TZif')) return true;
-  const ownZone = await read('/etc/localtime');
-  // The last line of a zone's file is its current rule, such as "CET-1CEST,M3.5.0,M10.5.0/3".
-  const rule = ownZone.trimEnd().split('\n').at(-1) ?? '';
-  return rule.match(/[A-Z]{3,}/g)?.includes(word.toUpperCase()) === true;
-}
-
-/**
- * Returns the least number of days between the scrubs of a timer with this calendar event, if it recurs.
- * @throws OperatingError EINVAL if the timer would never start a scrub
- */
-export async function checkScrubCalendar(text: string): Promise<number | undefined> {
-  const [, beforeZone = text, zone] = /^(.+) ([A-Za-z][\w+/-]*) *$/.exec(text) ?? [];
-  const event = zone !== undefined && (await isTimeZone(zone)) ? beforeZone : text;
-  const nowMs = systemClock.now().seconds * 1000;
-  const verdict = checkCalendar(event, nowMs);
-  if (verdict !== 'valid') {
-    const fault = verdict === 'never' ? 'matches no future day' : 'is not a calendar event';
-    throw new OperatingError('EINVAL', `"${text}" ${fault}`, {
-      hint: 'Give weekly, monthly, quarterly, or an event of systemd.time(7) such as "Sun *-*-1..7 03:00".',
-    });
-  }
-  return shortestGapDays(event, nowMs);
 }

@@ -110,7 +110,7 @@ async function mountStep(
   if (runs) commands.push(ostraka('unmount', name));
   // A unit that exists may have options of its own.
   if (hasUnit) commands.push(run('systemctl', ...scope, 'enable', '--now', service));
-  else commands.push(ostraka('systemd', 'install', name, mount, '--scrub', 'daemon', '--enable', ...key));
+  else commands.push(ostraka('systemd', 'install', name, mount, '--enable', ...key));
   // `systemd install` gives this warning itself.
   if (hasUnit && !(await startsAtBoot())) output.warning(LINGER_WARNING);
   return { title: 'Mount it, now and at every boot', commands: runs && isEnabled ? [] : commands, isEssential: true };

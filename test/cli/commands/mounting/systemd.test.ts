@@ -8,7 +8,6 @@ import { mkdir, readFile, readdir, rename, stat, symlink, writeFile } from 'node
 import { join } from 'node:path';
 import { exitCodes } from '../../../../src/cli/shared/exit-codes.js';
 import { fstabEntries, listRequiredMounts } from '../../../../src/cli/commands/mounting/system.js';
-import { checkScrubCalendar } from '../../../../src/cli/commands/mounting/systemd.js';
 import {
   fstabLine,
   mountUnitName,
@@ -28,7 +27,6 @@ const options: UnitOptions = {
   folders: ['/etc/ostraka', '/var/lib/ostraka'],
   command: ['/usr/bin/node', '/opt/100%/$x "y"/main.js'],
   environment: { OSTRAKA_RUN_DIR: '/run/a b' },
-  scrubCalendar: 'weekly',
   user: false,
 };
 
@@ -76,9 +74,9 @@ t.test('units', async (t) => {
   t.same(values(service, 'After'), ['mnt-a.mount', 'mnt-b\\x2dc.mount', 'modprobe@loop.service']);
   t.same(values(service, 'DeviceAllow'), ['/dev/fuse rw', '/dev/loop-control rw', 'block-loop rw']);
   t.same(values(service, 'Type'), ['notify']);
-  t.same(values(scrub, 'ExecStart'), [`${command} scrub photos --watch`]);
+  t.same(values(scrub, 'ExecStart'), [`${command} scrub photos --watch --if-due`]);
   t.same([...values(scrub, 'IOSchedulingClass'), ...values(scrub, 'CPUSchedulingPolicy')], ['idle', 'idle']);
-  t.same([...values(timer, 'OnCalendar'), ...values(timer, 'Persistent')], ['weekly', 'true']);
+  t.same([...values(timer, 'OnCalendar'), ...values(timer, 'Persistent')], ['daily', 'true']);
   for (const { name, text } of units) {
     for (const key of [
       'ProtectSystem',
@@ -156,25 +154,7 @@ t.test('names and lines', async (t) => {
   ]);
 });
 
-t.test('the scrub calendar', async (t) => {
-  const gaps = {
-    'Sun *-*-1..7 03:00 UTC': 28,
-    hourly: 1,
-    weekly: 7,
-    'Mon,Thu': 3,
-    monthly: 28,
-    quarterly: 90,
-    annually: 365,
-  };
-  for (const [event, days] of Object.entries(gaps)) t.equal(await checkScrubCalendar(event), days, event);
-  const [, scrub = ''] = buildUnits({ ...options, scrubDays: 7 }).map(({ text }) => text);
-  t.match(values(scrub, 'ExecStart')[0], / scrub photos --watch --within 7d$/, 'the scrub must end before the next');
-  if (await exists('/usr/share/zoneinfo/Europe/Berlin')) await t.resolves(checkScrubCalendar('weekly Europe/Berlin'));
-  await t.rejects(checkScrubCalendar('weekly Europe/Berlim'), { code: 'EINVAL' });
-  await t.rejects(checkScrubCalendar('*-02-30'), { code: 'EINVAL', message: /no future day/ });
-});
-
-t.test('disks behind symbolic links, and a mistyped calendar', { skip: longOnly }, async (t) => {
+t.test('disks behind symbolic links', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t, { disks: 1, loopBytes: 600 << 20, raw: true });
   const [real = ''] = pool.disks;
   await symlink(real, join(pool.root, 'link'));
@@ -184,7 +164,6 @@ t.test('disks behind symbolic links, and a mistyped calendar', { skip: longOnly 
   t.ok(after.includes(mountUnitName(real)));
   t.notMatch(after.join(), /link/);
   t.match((await pool.ostraka(['systemd', 'fstab', pool.name, pool.mountpoint])).stdout, `x-systemd.after=${real}`);
-  t.equal((await pool.ostraka([...install, '--scrub', 'montly'], { mayFail: true })).code, exitCodes.usage.code);
 });
 
 t.test('install and uninstall', async (t) => {
@@ -220,10 +199,6 @@ t.test('install and uninstall', async (t) => {
   t.equal(await fails(['systemd', 'install', 'other', pool.mountpoint, '--unit-dir', units]), exitCodes.missing.code);
   t.equal(await fails(['systemd', 'install', pool.name, '/no/such', '--unit-dir', units]), exitCodes.missing.code);
   t.equal(
-    await fails(['systemd', 'install', pool.name, pool.mountpoint, '--print', '--scrub', 'a\nb']),
-    exitCodes.usage.code,
-  );
-  t.equal(
     await fails(['systemd', 'install', pool.name, pool.mountpoint, '--print', '-o', 'sync']),
     exitCodes.usage.code,
   );
@@ -244,14 +219,13 @@ t.test('another install changes only what it is given', async (t) => {
   const withoutKey = await install([], { ...pool.env, AWS_PROFILE: 'other' });
   t.match(withoutKey.stderr, /may not start at boot with the remembered key file/);
 
-  const first = await install(['-o', 'noallow_other,ro,suid', '--key-file', key, '--scrub', 'Sun 03:00']);
+  const first = await install(['-o', 'noallow_other,ro,suid', '--key-file', key]);
   t.match(first.stderr, /loses these variables.*AWS_PROFILE/);
   t.equal((await install([])).text, first.text);
 
-  const changed = await install(['-o', 'rw,writethrough', '--scrub', 'off']);
+  const changed = await install(['-o', 'rw,writethrough']);
   t.match(changed.text, ' -o noallow_other,rw,writethrough --key-file ');
   t.match(changed.stderr, 'loses these mount options: ro, suid.');
-  t.notMatch(changed.text, 'OnCalendar');
   t.equal((await install([])).text, changed.text);
 });
 
