@@ -1076,7 +1076,7 @@ export interface Operations {
       changes: number;
       /** The paths of the disks that have not answered for a while. */
       late_disks: ReadonlyArray<string>;
-      opened_for?: "mount" | "serving" | "command" | "reading";
+      opened_for: "mount" | "serving" | "command" | "reading";
     };
   };
   /** Tell a daemon that was started for one command that this command has ended. */
@@ -1410,31 +1410,12 @@ export interface Operations {
       open: number;
     };
   };
-  /** Report the number of a cluster's partitions, and what its name stands for. */
-  'cluster-scope': {
+  /** Report the name of a cluster, and the number of its partitions. */
+  'cluster-partitions': {
     request: Record<string, never>;
     answer: {
       cluster: string;
       partitions: number;
-      /** The name stands for `all` partitions, or for `one`, which is partition 0. */
-      scope: "all" | "one";
-      /** It is always true: the node knows the field `all_partitions`. */
-      fans_out?: boolean;
-    };
-  };
-  /** Change what a cluster's name stands for. */
-  'cluster-scope-set': {
-    request: {
-      /** The name stands for `all` partitions, or for `one`, which is partition 0. */
-      scope: "all" | "one";
-    };
-    answer: {
-      cluster: string;
-      partitions: number;
-      /** The name stands for `all` partitions, or for `one`, which is partition 0. */
-      scope: "all" | "one";
-      /** It is always true: the node knows the field `all_partitions`. */
-      fans_out?: boolean;
     };
   };
   /** Fetch the next page of a request for all partitions. */
@@ -1489,7 +1470,7 @@ export interface Operations {
         message: string;
       }>;
       /** All that is wrong outside the partitions, including what the fields above say. */
-      problems?: ReadonlyArray<{
+      problems: ReadonlyArray<{
         code: "etcd" | "etcd-member" | "node-offline" | "node-full" | "node-outdated" | "replica-behind" | "host-offline" | "host";
         /** The node, the host or the member of etcd that it concerns. */
         subject: string;
@@ -2162,6 +2143,8 @@ export interface Operations {
       days: number;
       /** When the next scrub is due, in seconds since 1970. */
       next_at: number | null;
+      /** A timer should start a scrub now. */
+      is_due?: boolean;
       /** The pool began with this interval, and nobody has set it since. */
       is_preset?: boolean;
     };

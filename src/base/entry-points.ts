@@ -14,7 +14,6 @@ export const ENTRY_POINTS = {
   's3-worker': 'daemon/s3-worker-main',
   'transfer-worker': 'daemon/transfer-worker-main',
   'replica-thread': 'metadata/index/sqlite/replica-worker',
-  'key-thread': 'admin/backups/key-thread',
   'heap-option': 'pool/process/print-heap-option',
 } as const;
 

@@ -22,7 +22,7 @@ const LIBRARIES: Readonly<Record<string, readonly string[]>> = {
 };
 
 /** The decompressors of compress-utils. Its code looks for NAME.wasm beside itself, which is beside the bundle. */
-const WASM_MODULES = ['bz2', 'lz4', 'zstd'];
+const WASM_MODULES = ['bz2', 'lz4'];
 
 /** src/web/build.sh bundles these. */
 const CONSOLE_PACKAGES = ['preact', 'uplot'];

@@ -105,6 +105,14 @@ await t.test('a file is applied once, in every usual encoding', async (t) => {
   await t.resolves(readConfig(output, join(packageRoot, 'ostraka.yaml')), 'the file of compose.yaml is valid');
 });
 
+await t.test('a no-break space is named, unless it is a part of a value', async (t) => {
+  for (const pasted of ['prune:\u00a0true\nusers: {}', 'users:\n\u00a0\u00a0007: {}', 'prune: true\u00a0']) {
+    await t.rejects(actions(pasted), { code: 'EINVAL' });
+    t.match(printed, /no-break space/, JSON.stringify(pasted));
+  }
+  t.same(await actions('# note:\u00a0none'), []);
+});
+
 await t.test('what a file does not name stays', async (t) => {
   await actions('users: { 007: { gid: 5 } }\nsnapshots: { weekly: 1 }');
   await actions('buckets: { 007: { retention: 2d, quota: { bytes: none }, lifecycle: { more: { expire: 9d } } } }');

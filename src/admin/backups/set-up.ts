@@ -22,7 +22,11 @@ import { pathWarnings } from '../../copies/backup/run/path-warnings.js';
 import { partAddress } from '../../copies/backup/transfer/part-address.js';
 import { formatKeep, parseKeep, type Keep, KEEP_COUNTS } from '../../copies/backup/common/retention.js';
 import { type DestinationKind, destinationKind, refuseUnused } from '../../copies/backup/destinations/kinds.js';
-import { type RepositoryHeader, repositoryHeaderSchema } from '../../copies/backup/repository/api.js';
+import {
+  type RepositoryHeader,
+  type RepositoryKey,
+  repositoryHeaderSchema,
+} from '../../copies/backup/repository/api.js';
 import { shown, type BackupWork } from '../../copies/backup/common/backup-context.js';
 import { parseStoreAddress } from '../../data/disk/s3/address.js';
 import { choosePaths } from '../../engine/namespace/api/included-paths.js';
@@ -48,7 +52,9 @@ import {
   parseBackupPaths,
 } from './fields.js';
 import { reachDirectory } from './directory-place.js';
-import type { DerivedKey } from './key-thread.js';
+import { systemRandom } from '../../base/async/clock.js';
+import { Secret } from '../../base/crypto/secret.js';
+import { newRepositoryKey, unlockRepository } from '../../copies/backup/repository/keys.js';
 import { inheriting } from './earlier-backups.js';
 import { expiringPointsField, forecastExpiry, mayExpireMore } from './expiring-points.js';
 import { patternMatches, patternMatchesSchema } from './pattern-matches.js';
@@ -76,12 +82,15 @@ async function headerAt(
 function keyFrom(
   context: OperationContext,
   access: DestinationAccess,
-  secret: string | null,
+  text: string | null,
   connection: AbortSignal,
-): Promise<DerivedKey> {
+): Promise<{ readonly key: RepositoryKey; readonly header?: RepositoryHeader }> {
   return context.backups.perform(connection, async (work) => {
-    const { deriveKey } = await import('./derive-key.js');
-    return deriveKey({ header: await headerAt(context, access, work), secret }, work.signal);
+    const secret = text === null ? undefined : new Secret(text);
+    const header = await headerAt(context, access, work);
+    if (header === undefined)
+      return newRepositoryKey({ clock: work.clock, random: systemRandom }, secret ?? 'unencrypted');
+    return { key: await unlockRepository(header, secret) };
   });
 }
 

@@ -10,7 +10,8 @@ import { HeldDirectory } from '../../data/disk/device/held-directory.js';
 import { BACKUPS_MAX } from '../../pool/limits.js';
 import type { OperationContext } from '../api/operation-context.js';
 import { isInOwnMount } from '../api/own-mount.js';
-import { deriveKey } from '../backups/derive-key.js';
+import { Secret } from '../../base/crypto/secret.js';
+import { unlockRepository } from '../../copies/backup/repository/keys.js';
 
 /** The command accepts no larger key file. */
 const KEY_BYTES_MAX = 1 * MiB;
@@ -28,7 +29,8 @@ async function opens(path: string, { target: { key } }: Backup, { clock, signal 
     if (known !== undefined) return known;
     const secret = await directory.read(basename(path), 0, KEY_BYTES_MAX);
     const header = { id: key.store, slots: [key.slot] };
-    const derived = secret.length > 0 && (await deriveKey({ header, secret }, signal).catch(ignoreCodes('EACCES')));
+    const derived =
+      secret.length > 0 && (await unlockRepository(header, new Secret(secret)).catch(ignoreCodes('EACCES')));
     verdicts.set(attempt, Boolean(derived));
     return Boolean(derived);
   } finally {

@@ -1,10 +1,9 @@
-/**
- * Wraps a pool's master key in key slots, as LUKS does, and authenticates the list of slots. Argon2id blocks the thread
- * for about half a second, so only a command may call the functions that take a secret, never a daemon.
- */
+/** Wraps a pool's master key in key slots, as LUKS does, and authenticates the list of slots. */
 import { Buffer } from 'node:buffer';
-import { createHash, createHmac, hkdfSync, timingSafeEqual } from 'node:crypto';
+import { argon2, createHash, createHmac, hkdfSync, timingSafeEqual } from 'node:crypto';
+import { promisify } from 'node:util';
 import type { Clock, Random } from '../async/clock.js';
+import { Mutex } from '../async/mutex.js';
 import type { Uuid } from '../data/ids.js';
 import { compareSlotLists, slotText, type KeySlot, type KeySlotList, type SlotKey } from './key-slot-format.js';
 import { KEY_BYTES, PoolKeys } from './pool-keys.js';
@@ -23,6 +22,9 @@ const PASSES_MAX = 64;
 const LANES_MAX = 16;
 const SALT_BYTES = 32;
 
+/** A derivation needs 64 MiB or more, so only one runs at a time. */
+const deriving = new Mutex();
+
 /** The part of a list that the operator changes. */
 export type SlotContent = Pick<KeySlotList, 'lastNumber' | 'slots'>;
 
@@ -40,9 +42,9 @@ async function wrappingKey(
   if (cost === undefined) {
     return new Uint8Array(hkdfSync('sha256', secret.reveal(), salt, 'ostraka key slot', KEY_BYTES));
   }
-  const { argon2id } = (await import('hash-wasm')).default;
-  const parameters = { memorySize: cost.memoryKiB, iterations: cost.passes, parallelism: cost.lanes };
-  return argon2id({ ...parameters, password: secret.reveal(), salt, hashLength: KEY_BYTES, outputType: 'binary' });
+  const parameters = { memory: cost.memoryKiB, passes: cost.passes, parallelism: cost.lanes, tagLength: KEY_BYTES };
+  const input = { message: secret.reveal(), nonce: salt };
+  return deriving.enqueue(() => promisify(argon2)('argon2id', { ...input, ...parameters }));
 }
 
 export async function deriveSlotKey(random: Random, given: Secret): Promise<SlotKey> {

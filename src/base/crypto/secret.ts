@@ -1,6 +1,6 @@
 /** What an operator gives to unlock a pool: a passphrase, the content of a key file, or a recovery key. */
 import { Buffer, isUtf8 } from 'node:buffer';
-import { decodeWestern, trimInvisible } from '../values/text.js';
+import { trimInvisible } from '../values/text.js';
 import { KEY_BYTES } from './pool-keys.js';
 import { parseRecoveryKey } from './recovery-key.js';
 
@@ -36,6 +36,16 @@ function textOf(raw: Buffer): string | undefined {
     }
   }
   return isUtf8(raw) ? raw.toString() : undefined;
+}
+
+/**
+ * Decodes Windows-1252. Returns undefined for binary data, and for the code pages of other alphabets, whose words have
+ * no ASCII letters. Stored slots depend on these exact rules.
+ */
+function decodeWestern(bytes: Buffer): string | undefined {
+  if (/[\x80-\xff]{4}/.test(bytes.toString('latin1'))) return undefined;
+  const text = new TextDecoder('windows-1252').decode(bytes);
+  return /(?![\t\n\r])\p{Cc}/u.test(text) ? undefined : text;
 }
 
 /**

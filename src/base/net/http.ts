@@ -3,13 +3,13 @@
  * did not name.
  */
 import { Buffer } from 'node:buffer';
-import { request, type Agent, type ClientRequest, type IncomingMessage, type RequestOptions } from 'node:http';
+import { request, type ClientRequest, type IncomingMessage, type RequestOptions } from 'node:http';
 import { unescape } from 'node:querystring';
 import { limitWait, systemClock, type Clock } from '../async/clock.js';
 import { isTlsFailure, withoutOpenSslRecord } from '../crypto/authorities.js';
-import { asOperatingError, OperatingError, refuse } from '../errors.js';
+import { OperatingError, refuse } from '../errors.js';
 import { SUBCODES } from '../subcodes.js';
-import { createAgents, ProxyFailure, type AgentOptions } from './agents.js';
+import { Agents, type AgentOptions } from './agents.js';
 import { CONNECT_MS } from './limits.js';
 import { withoutBrackets } from './proxies.js';
 
@@ -37,7 +37,8 @@ class ProtocolSwitch extends Error {}
 export function httpFailure(thrown: unknown): OperatingError {
   const error = thrown as NodeJS.ErrnoException;
   if (thrown instanceof ProtocolSwitch) return new OperatingError('EBADMSG', error.message);
-  if (error instanceof OperatingError || error instanceof ProxyFailure) return asOperatingError(error);
+  if (error instanceof OperatingError) return error;
+  if (error.code === 'ERR_PROXY_TUNNEL') return new OperatingError('ECONNREFUSED', error.message);
   const code = error.code ?? error.name;
   if (code === 'ECONNRESET' || code === 'EPIPE') {
     return new OperatingError('ECONNRESET', 'it closed the connection without an answer');
@@ -97,16 +98,17 @@ export function sendRequest(
 }
 
 export class HttpClient {
-  readonly #agent: Agent;
+  readonly #agents: Agents;
   readonly #place: RequestOptions;
 
   /** @param url its path, user and password are the defaults of the requests */
   constructor(
-    { protocol, hostname, port, pathname, search, username, password }: URL,
+    private readonly url: URL,
     options: AgentOptions = {},
     private readonly clock: Clock = systemClock,
   ) {
-    this.#agent = createAgents(options)[protocol === 'https:' ? 'httpsAgent' : 'httpAgent'];
+    const { protocol, hostname, port, pathname, search, username, password } = url;
+    this.#agents = new Agents(options);
     const auth = username + password === '' ? undefined : unescape(`${username}:${password}`);
     this.#place = {
       auth,
@@ -114,7 +116,6 @@ export class HttpClient {
       hostname: withoutBrackets(hostname),
       port,
       path: pathname + search,
-      agent: this.#agent,
     };
   }
 
@@ -125,7 +126,7 @@ export class HttpClient {
    */
   async send({ body, limitMs, silenceMs, signal, ...options }: HttpRequest): Promise<IncomingMessage> {
     const limits = { signal, limitMs, silenceMs, connectMs: CONNECT_MS };
-    const all = { ...this.#place, ...options, timeout: 0 };
+    const all = { ...this.#place, ...options, agent: this.#agents.of(this.url), timeout: 0 };
     try {
       return await sendRequest(all, limits, this.clock, (sent) => sent.end(body));
     } catch (thrown) {
@@ -135,7 +136,7 @@ export class HttpClient {
 
   /** Closes the connections, which fails the requests in progress. */
   close(): void {
-    this.#agent.destroy();
+    this.#agents.close();
   }
 }
 

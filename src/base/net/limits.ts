@@ -5,9 +5,7 @@
  * which needs a new one.
  */
 export const IDLE_CONNECTION_MS = 2500;
-/**
- * The time for connecting to one address of a host before the next is tried. Node's 250 ms are too few for a busy link.
- */
+/** The time for connecting to one address of a host before the next is tried. Node's is too short for a busy link. */
 export const ADDRESS_ATTEMPT_MS = 1500;
 /**
  * The time for connecting to a host, or for a proxy to open a tunnel. It allows for three lost packets and a dead name

@@ -5,7 +5,7 @@ import { resolve } from 'node:path';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
 import { nativeIo } from '../../base/native/native-io.js';
-import { decodeText, decodeWestern, trimInvisible } from '../../base/values/text.js';
+import { decodeText, trimInvisible } from '../../base/values/text.js';
 import { expandHome } from './typed-paths.js';
 
 /** The name of a file that means standard input. */
@@ -54,28 +54,15 @@ export async function readSavedBytes(file: string, what: string): Promise<Buffer
 
 /** Throws the error for a file whose encoding is not supported. */
 export function refuseEncoding(file: string, what: string): never {
-  throw new OperatingError('EINVAL', `${what} is not text in UTF-8 or UTF-16`, {
+  throw new OperatingError('EINVAL', `${what} is not text in UTF-8, or in UTF-16 with a byte order mark`, {
     path: pathOfFile(file),
     hint: 'Save it as UTF-8.',
   });
 }
 
-/**
- * Reads text in UTF-8 or UTF-16.
- * @param output with it, Windows-1252 is accepted too. That is a guess, so it gets a warning.
- */
-export async function readSavedText(
-  file: string,
-  what: string,
-  output?: { warning(text: string): void },
-): Promise<string> {
-  const bytes = await readSavedBytes(file, what);
-  const text = decodeText(bytes);
-  if (text !== undefined) return text;
-  const western = decodeWestern(bytes);
-  if (western === undefined || output === undefined) refuseEncoding(file, what);
-  output.warning(`${what} is not in UTF-8, and is read as Windows-1252.`);
-  return western;
+/** Reads a text file. @throws OperatingError EINVAL if its encoding is not supported */
+export async function readSavedText(file: string, what: string): Promise<string> {
+  return decodeText(await readSavedBytes(file, what)) ?? refuseEncoding(file, what);
 }
 
 /** What tools leave in the place of a secret until it is decrypted or filled in, with the name of the tool. */
@@ -112,7 +99,7 @@ export function refuseSecretPlaceholder(text: string, what: string, path?: strin
 export async function readSecretText(file: string, what: string): Promise<string> {
   const bytes = await readSavedBytes(file, what);
   refuseSecretPlaceholder(bytes.toString('latin1'), what, pathOfFile(file));
-  const text = decodeText(bytes) ?? decodeWestern(bytes) ?? refuseEncoding(file, what);
+  const text = decodeText(bytes) ?? refuseEncoding(file, what);
   const secret = trimInvisible(text).replaceAll('\r\n', '\n');
   refuseSecretPlaceholder(secret, what, pathOfFile(file));
   if (secret === '') throw new OperatingError('EINVAL', `${what} is empty`, { path: pathOfFile(file) });

@@ -7,7 +7,7 @@ import type { Clock } from '../../base/async/clock.js';
 import { certificateValidity } from '../../base/crypto/authorities.js';
 import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
-import { asUtf8, decodeText, decodeWestern, trimInvisible } from '../../base/values/text.js';
+import { asUtf8, decodeText, trimInvisible } from '../../base/values/text.js';
 import type { EtcdSettings } from '../../pool/config/etcd-settings.js';
 import { ETCD_REREAD_MS } from '../limits.js';
 
@@ -55,7 +55,8 @@ async function readLogin({ user, passwordFile }: EtcdSettings): Promise<EtcdAcce
   }
   const saved = await read('password file', passwordFile);
   if (user === undefined || saved === undefined) return undefined;
-  const text = decodeText(saved) ?? decodeWestern(saved) ?? saved.toString();
+  const text = decodeText(saved);
+  if (text === undefined) refuse('EINVAL', `etcd's password file ${passwordFile ?? ''} is not text in UTF-8`);
   if (trimInvisible(text) === '') refuse('EINVAL', `etcd's password file ${passwordFile ?? ''} is empty`);
   // etcd has the password already, so spaces around it may belong to it.
   return { name: user, password: text.replace(/(?<![\r\n])[\r\n]+$/, '') };

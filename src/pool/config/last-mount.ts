@@ -16,7 +16,7 @@ export type LastMount = v.InferOutput<typeof lastMountSchema>;
 
 export async function readLastNodeMount(folders: Folders, pool: string): Promise<LastMount | undefined> {
   const file = await readJsonFile(poolPaths(folders, pool).lastMount).catch(ignoreAsUnknown);
-  const parsed = v.safeParse(lastMountSchema, file?.value);
+  const parsed = v.safeParse(lastMountSchema, file);
   return parsed.success ? parsed.output : undefined;
 }
 

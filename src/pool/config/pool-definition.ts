@@ -20,7 +20,7 @@ import { isValidStoreAddress } from '../../data/disk/s3/address.js';
 import { clusterSettingsSchema } from './cluster-settings.js';
 import { consoleSettingsSchema, type ConsoleSettings } from './console-settings.js';
 import { ensureFolder, renameDurably, syncFolder, type Folders } from './folders.js';
-import { readJsonFile, type JsonFile } from './json-file.js';
+import { readJsonFile } from './json-file.js';
 import { partitionName } from './partition-name.js';
 import { s3SettingsSchema, websiteSettingsSchema, type S3Settings, type WebsiteSettings } from './s3-settings.js';
 import { serverSettingsSchema } from './server-settings.js';
@@ -98,7 +98,7 @@ export async function findDefinition(folders: Folders, name: string): Promise<Po
       path: file,
       hint: 'Correct the file. Or move it away, and import the pool again with "ostraka import --disk DIR…".',
     });
-  let json: JsonFile;
+  let json: unknown;
   try {
     json = await readJsonFile(file);
   } catch (thrown) {
@@ -106,8 +106,8 @@ export async function findDefinition(folders: Folders, name: string): Promise<Po
     if (error.code === 'ENOENT') return undefined;
     throw error.code === 'EINVAL' ? damaged(error.message) : error;
   }
-  const parsed = v.safeParse(definitionSchema, json.value);
-  if (!parsed.success) throw damaged(describeIssue(json, parsed.issues[0]));
+  const parsed = v.safeParse(definitionSchema, json);
+  if (!parsed.success) throw damaged(describeIssue(parsed.issues[0]));
   if (parsed.output.name !== name) {
     throw new OperatingError('EINVAL', `this file defines a pool with another name, "${parsed.output.name}"`, {
       path: file,
@@ -117,13 +117,12 @@ export async function findDefinition(folders: Folders, name: string): Promise<Po
   return parsed.output;
 }
 
-function describeIssue(json: JsonFile, issue: v.BaseIssue<unknown>): string {
+function describeIssue(issue: v.BaseIssue<unknown>): string {
   const field = v.getDotPath(issue) ?? '';
-  const place = json.placeOf(field);
-  if (field === '') return `${place}: expected an object`;
-  if (issue.expected === 'never') return `${place}: there is no field "${field}"`;
-  if (issue.input === undefined) return `${place}: the field "${field}" is missing`;
-  return `${place}: "${field}" has a wrong value (${issue.message})`;
+  if (field === '') return 'it is not an object';
+  if (issue.expected === 'never') return `there is no field "${field}"`;
+  if (issue.input === undefined) return `the field "${field}" is missing`;
+  return `"${field}" has a wrong value (${issue.message})`;
 }
 
 /**

@@ -2,7 +2,7 @@
 import { spawn } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
-import { writeFile } from 'node:fs/promises';
+import { mkdir, writeFile } from 'node:fs/promises';
 import { createServer, type RequestListener } from 'node:http';
 import { createServer as createSecureServer } from 'node:https';
 import type { Socket } from 'node:net';
@@ -36,7 +36,8 @@ const folder = t.testdir({
   keys: '[own]\naws_access_key_id = a\naws_secret_access_key = b\n',
 });
 const system = await certificate(folder, 'system');
-const own = await certificate(folder, 'own');
+await mkdir(join(folder, 'private'));
+const own = await certificate(join(folder, 'private'), 'own');
 const hashed = await certificate(folder, '0123abcd.0', 'DNS:localhost,IP:2001:db8::1');
 Object.assign(env, { SSL_CERT_FILE: system.file, SSL_CERT_DIR: folder });
 Object.assign(env, { AWS_CONFIG_FILE: join(folder, 'config'), AWS_SHARED_CREDENTIALS_FILE: join(folder, 'keys') });
@@ -136,7 +137,7 @@ t.test('a proxy may use TLS, refuse or hang', async (t) => {
   env.HTTPS_PROXY = env.http_proxy;
   t.same([await get(url), await get(`http://${HOST}:${plainPort}`)], ['{}', '{}']);
   env.HTTPS_PROXY = proxy.replace('ann', 'bob');
-  await t.rejects(get(url), /^the proxy [\d.:]+ opened no tunnel: .* 407$/);
+  await t.rejects(get(url), { code: 'ECONNREFUSED', message: /^Failed to establish tunnel .* 407 / });
   const silent = createServer();
   const clock = new ManualClock();
   env.HTTPS_PROXY = `127.0.0.1:${await listen(t, silent)}`;

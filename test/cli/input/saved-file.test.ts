@@ -17,6 +17,8 @@ const ENCODINGS: Record<string, (text: string) => Buffer> = {
   'UTF-8 of Notepad': (text) => Buffer.from(`\ufeff${text}\r\n`),
   'UTF-16 of PowerShell': (text) => Buffer.from(`\ufeff${text}\r\n`, 'utf16le'),
   'UTF-16, big-endian': (text) => Buffer.from(`\ufeff${text}\r\n`, 'utf16le').swap16(),
+};
+const UNMARKED: typeof ENCODINGS = {
   'UTF-16 without a mark': (text) => Buffer.from(`${text}\r\n`, 'utf16le'),
   ANSI: (text) => Buffer.from(`${text} \r\n`, 'latin1'),
 };
@@ -37,6 +39,15 @@ for (const [name, save] of Object.entries(ENCODINGS)) {
 
     await t.rejects(readSecretText(at('blank'), 'the password'), /is empty/);
     await t.rejects(readNewKeyFile(context, at('blank')), /is empty/);
+  });
+}
+
+for (const [name, save] of Object.entries(UNMARKED)) {
+  void t.test(`${name} is refused, but still opens a key slot`, async (t) => {
+    const file = join(t.testdir({ word: save(WORD) }), 'word');
+    await t.rejects(readSecretText(file, 'the password'), { message: /not text in UTF-8/, hint: /Save it as UTF-8/ });
+    const key = await readKeyFile(context, file);
+    t.same(key.plain().reveal(), new Secret(WORD).reveal());
   });
 }
 

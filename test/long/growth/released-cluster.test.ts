@@ -27,7 +27,7 @@ import type { Credentials } from '../../support/s3-pool.js';
 const S3_ADDRESS = '127.0.0.1:9001';
 const LIMIT_MS = 200_000;
 
-const partitionNamed = (pool: string): string => (pool === CLUSTER ? `${CLUSTER}.0` : pool);
+const partitionNamed = (pool: string): string => (pool.includes('.') ? pool : `${pool}.0`);
 
 interface OldBucket {
   readonly Bucket: string;
@@ -166,7 +166,10 @@ async function upgrade(t: Test, root: string, etcd: TestEtcd, name: string): Pro
     })) {
       t.ok((await read(admin, { Bucket, Key })) === content, Key);
     }
-    t.match(await node.json('check', partitionNamed(pool), '--data'), { total: 0, metadata: { damaged: 0, unverified: 0 } });
+    t.match(await node.json('check', partitionNamed(pool), '--data'), {
+      total: 0,
+      metadata: { damaged: 0, unverified: 0 },
+    });
   }
 }
 
@@ -196,7 +199,10 @@ async function continueRanges(t: Test, store: TestStore): Promise<void> {
       for (const [Key, content] of Object.entries(contents)) {
         t.ok((await read(admin, { Bucket, Key })) === content, Key);
       }
-      t.match(await node.json('check', partitionNamed(pool), '--data'), { total: 0, metadata: { damaged: 0, unverified: 0 } });
+      t.match(await node.json('check', partitionNamed(pool), '--data'), {
+        total: 0,
+        metadata: { damaged: 0, unverified: 0 },
+      });
     }
   };
   await expectAll();

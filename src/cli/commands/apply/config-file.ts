@@ -323,7 +323,7 @@ function printMistakes(output: Output, file: string, mistakes: readonly Mistake[
  * @throws OperatingError EINVAL if the file has mistakes; it has then printed them
  */
 export async function readConfig(output: Output, file: string, env = process.env): Promise<Config> {
-  const yaml = new YamlFile(await readSavedText(file, 'the configuration', output));
+  const yaml = new YamlFile(await readSavedText(file, 'the configuration'));
   const reader = new ConfigReader(yaml, dirname(pathOfFile(file) ?? '.'), env);
   const sections = await reader.sections();
   const mistakes = yaml.mistakes.toSorted((a, b) => a.line - b.line);

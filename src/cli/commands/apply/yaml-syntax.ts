@@ -10,6 +10,8 @@ export const YAML_DEPTH_MAX = 32;
 const TOKENS_MAX = 300_000;
 /** One error often causes many others, so only the first ones help. */
 const ERRORS_MAX = 20;
+/** A no-break space at an end of a word, or after the sign of a key or an item, as in text from a web page. */
+const MISPLACED_SPACE = /(?<=^-?|:)\u00a0|\u00a0$/;
 
 /** An error in the syntax, or the place where the text exceeds a limit. */
 export interface SyntaxProblem {
@@ -22,6 +24,8 @@ class Stop extends Error {}
 
 class SyntaxReader {
   readonly problems: SyntaxProblem[] = [];
+  /** They look like spaces, but YAML takes them for a part of a word. */
+  readonly misplacedSpaces: SyntaxProblem[] = [];
 
   read(text: string, lines: LineCounter): Document.Parsed | undefined {
     // Programs that write YAML put `null` where a person leaves the value out.
@@ -73,6 +77,11 @@ class SyntaxReader {
       if (tokens > TOKENS_MAX) {
         this.#stop(parser.offset, `the file has more than ${TOKENS_MAX} words, signs and spaces. Divide it.`);
       }
+      const space = /^[#"']/.test(lexeme) ? -1 : lexeme.search(MISPLACED_SPACE);
+      if (space >= 0 && this.misplacedSpaces.length < ERRORS_MAX) {
+        const message = 'this line has a no-break space (U+00A0). Replace it with an ordinary space.';
+        this.misplacedSpaces.push({ offset: parser.offset + space, message });
+      }
       yield* parser.next(lexeme);
       // The stack also holds the document and a scalar.
       if (parser.stack.length > YAML_DEPTH_MAX + 2) {
@@ -89,10 +98,11 @@ class SyntaxReader {
  */
 export function parseYamlSyntax(text: string, lines: LineCounter): { root: unknown; problems: SyntaxProblem[] } {
   const reader = new SyntaxReader();
+  let root: unknown;
   try {
-    return { root: reader.read(text, lines)?.contents, problems: reader.problems };
+    root = reader.read(text, lines)?.contents;
   } catch (thrown) {
     if (!(thrown instanceof Stop)) throw thrown;
-    return { root: undefined, problems: reader.problems };
   }
+  return { root, problems: [...reader.misplacedSpaces, ...reader.problems] };
 }

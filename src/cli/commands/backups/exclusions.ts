@@ -37,7 +37,7 @@ export async function exclusionFields(session: CommandSession, given: Given<type
   const { exclude = [], excludeFrom = [], clearExcludes, excludeCaches } = given;
   let saved: string[] = [];
   for (const file of excludeFrom) {
-    const text = await readSavedText(file, 'the file of patterns', session.output);
+    const text = await readSavedText(file, 'the file of patterns');
     const lines = text.split(/[\r\n]/).filter((line) => line.trim() !== '' && !line.startsWith('#'));
     if (lines.length === 0) session.output.warning(`${file} has no pattern.`);
     saved = saved.concat(lines);

@@ -54,7 +54,6 @@ export async function startHost(context: CommandContext, host: Host): Promise<bo
     // The key is that of the cluster. The store has none.
     const options = await unitOptions({ ...context, keyFile: undefined }, storePool(host.cluster), undefined, {
       options: [],
-      scrub: 'off',
     });
     const key = host.credential === undefined ? undefined : { credential: host.credential };
     await replaceFile(

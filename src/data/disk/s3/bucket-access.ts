@@ -2,7 +2,7 @@
 import type { S3Client } from '@aws-sdk/client-s3';
 import { LRUCache } from 'lru-cache';
 import { POOL_DISKS_MAX } from '../../../base/limits.js';
-import { type Agents, createAgents } from '../../../base/net/agents.js';
+import { Agents } from '../../../base/net/agents.js';
 import { followEndpoint, hostOfPrefix, ownStoreSocket } from '../../../base/net/host-access.js';
 import { SHARED_READS } from '../../../base/net/shared-reads.js';
 import type { StoreAddress } from './address.js';
@@ -26,10 +26,8 @@ export class LazySdk {
   constructor(private readonly given: GivenAccess) {}
 
   client(): Promise<S3Client> {
-    const { address, parsed, ca, keys } = this.given;
-    this.#client ??= import('./sdk-client.js').then(({ createSdkClient }) =>
-      createSdkClient(address, parsed, ca, keys),
-    );
+    const { address, parsed, keys } = this.given;
+    this.#client ??= import('./sdk-client.js').then(({ createSdkClient }) => createSdkClient(address, parsed, keys));
     return this.#client;
   }
 
@@ -58,7 +56,7 @@ const hostAgents = new LRUCache<string, Agents>({ max: POOL_DISKS_MAX });
 
 function agentsOfHost(id: string, ca: string | undefined): Agents {
   const key = `${id} ${ca}`;
-  const agents = hostAgents.get(key) ?? createAgents({ ca, idleMs: HOST_IDLE_CONNECTION_MS, onread: SHARED_READS });
+  const agents = hostAgents.get(key) ?? new Agents({ ca, idleMs: HOST_IDLE_CONNECTION_MS, onread: SHARED_READS });
   hostAgents.set(key, agents);
   return agents;
 }

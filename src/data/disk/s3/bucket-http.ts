@@ -6,7 +6,7 @@ import { Buffer } from 'node:buffer';
 import type { Agent, ClientRequest, IncomingHttpHeaders, IncomingMessage, RequestOptions } from 'node:http';
 import { type Clock, systemClock } from '../../../base/async/clock.js';
 import { computeMd5 } from '../../../base/crypto/md5.js';
-import { type Agents, createAgents } from '../../../base/net/agents.js';
+import { Agents } from '../../../base/net/agents.js';
 import { type RequestLimits, sendRequest } from '../../../base/net/http.js';
 import { withoutBrackets } from '../../../base/net/proxies.js';
 import { SHARED_READS } from '../../../base/net/shared-reads.js';
@@ -18,6 +18,9 @@ import { CLOCK_SKEW_SECONDS, LOCAL_RETRY_MS } from './limits.js';
 import type { Attempt } from './requests.js';
 import { UploadBody } from './upload-body.js';
 import { ignoreAsUnknown } from '../../../base/expected-errors.js';
+
+/** Stands for the Unix socket of the host's own store, which needs neither TLS nor a proxy. */
+const LOCAL_SOCKET_URL = new URL('http://localhost');
 
 const EMPTY_SHA256 = sha256('');
 
@@ -114,7 +117,7 @@ export class BucketHttp {
     private readonly access: BucketAccess,
     private readonly clock: Clock = systemClock,
   ) {
-    this.#agents = access.sharedAgents ?? createAgents({ ca: access.ca, onread: SHARED_READS });
+    this.#agents = access.sharedAgents ?? new Agents({ ca: access.ca, onread: SHARED_READS });
   }
 
   /**
@@ -144,8 +147,7 @@ export class BucketHttp {
 
   /** The caller abandons the attempts in progress. */
   close(): void {
-    if (this.access.sharedAgents !== undefined) return;
-    for (const agent of Object.values(this.#agents)) agent.destroy();
+    if (this.access.sharedAgents === undefined) this.#agents.close();
   }
 
   #refusal({ statusCode = 0, headers }: IncomingMessage, document: AnswerElement | undefined): StoreError {
@@ -159,11 +161,10 @@ export class BucketHttp {
    * @throws what the connection has failed with
    */
   async exchange(call: BucketHttpCall, attempt: Attempt): Promise<IncomingMessage> {
-    const { httpAgent, httpsAgent } = this.#agents;
     const { localSocket } = this.access;
     const keys = await this.access.keys();
     const isLocal = localSocket !== undefined && this.clock.monotonicMs() - this.#localFailedMs >= LOCAL_RETRY_MS;
-    const agentFor = ({ protocol }: URL): Agent => (protocol === 'https:' && !isLocal ? httpsAgent : httpAgent);
+    const agentFor = (url: URL): Agent => this.#agents.of(isLocal ? LOCAL_SOCKET_URL : url);
     const known = this.#url;
     const url =
       known !== undefined && (isLocal || isConnected(agentFor(known), known)) ? known : await this.access.url();
@@ -185,7 +186,7 @@ export class BucketHttp {
   }
 
   #closeIdle(): void {
-    for (const socket of Object.values(this.#agents).flatMap(idleSockets)) socket.destroy();
+    for (const socket of this.#agents.all.flatMap(idleSockets)) socket.destroy();
   }
 
   #sign(call: BucketHttpCall, { host, pathname }: URL, keys: StoreCredentials): RequestOptions {

@@ -6,7 +6,7 @@ import type { S3ClientConfig } from '@aws-sdk/client-s3';
 import { fromIni } from '@aws-sdk/credential-provider-ini';
 import type { Clock } from '../../../base/async/clock.js';
 import { OperatingError } from '../../../base/errors.js';
-import { createAgents } from '../../../base/net/agents.js';
+import { createSdkAgents } from '../../../base/net/agents.js';
 import { CREDENTIALS_MARGIN_MS, CREDENTIALS_REQUEST_MS, CREDENTIALS_REREAD_MS } from './limits.js';
 
 type Credentials = Awaited<ReturnType<ReturnType<typeof fromIni>>>;
@@ -47,7 +47,11 @@ export function chooseCredentials(
     if (container !== undefined || variable('AWS_EC2_METADATA_DISABLED') === 'false') return undefined;
   }
   const profile = chosen ?? variable('AWS_PROFILE') ?? 'default';
-  const requestHandler = { ...createAgents(), requestTimeout: CREDENTIALS_REQUEST_MS, throwOnRequestTimeout: true };
+  const requestHandler = {
+    ...createSdkAgents(region),
+    requestTimeout: CREDENTIALS_REQUEST_MS,
+    throwOnRequestTimeout: true,
+  };
   let last: Credentials | undefined;
   return async () => {
     // A file that is being rewritten must not take the store offline, so the previous keys stay in use.

@@ -4,7 +4,7 @@
  */
 import { S3Client } from '@aws-sdk/client-s3';
 import { systemClock } from '../../../base/async/clock.js';
-import { createAgents } from '../../../base/net/agents.js';
+import { createSdkAgents } from '../../../base/net/agents.js';
 import type { StoreAddress } from './address.js';
 import { chooseCredentials, type StoreCredentials } from './credentials.js';
 
@@ -19,7 +19,6 @@ const copyOf = ({ sessionToken, ...keys }: StoreCredentials) => ({
 export function createSdkClient(
   address: string,
   { region = 'us-east-1', profile }: StoreAddress,
-  ca: string | undefined,
   keys: StoreCredentials | undefined,
 ): S3Client {
   // The SDK's version is fixed, so its notice about the Node releases of later versions does not concern the user.
@@ -38,7 +37,7 @@ export function createSdkClient(
     maxAttempts: 1,
     retryMode: 'standard',
     logger,
-    requestHandler: { ...createAgents({ ca }), logger },
+    requestHandler: { ...createSdkAgents(region), logger },
   });
 }
 

@@ -1,9 +1,9 @@
 /** Recognises and decompresses the formats that MinIO accepts for an archive: gzip, S2, Snappy, zstd, LZ4 and bzip2. */
 import { Buffer } from 'node:buffer';
-import { createGunzip } from 'node:zlib';
+import type { Transform } from 'node:stream';
+import { createGunzip, createZstdDecompress } from 'node:zlib';
 import * as bzip2 from 'compress-utils/bz2/decompress';
 import * as lz4 from 'compress-utils/lz4/decompress';
-import * as zstd from 'compress-utils/zstd/decompress';
 import type { Clock } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
@@ -17,16 +17,18 @@ const SIZE_LIMIT = 9;
 
 type Decoder = (compressed: Buffer) => Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
 
-async function* decodeGzip(compressed: Buffer): AsyncGenerator<Uint8Array> {
-  const output: AsyncIterable<Buffer> = createGunzip().end(compressed);
-  try {
-    yield* output;
-  } catch (thrown) {
-    throw unreadableArchive(asOperatingError(thrown).message);
-  }
+function streamDecoder(create: () => Transform): Decoder {
+  return async function* (compressed) {
+    const output: AsyncIterable<Buffer> = create().end(compressed);
+    try {
+      yield* output;
+    } catch (thrown) {
+      throw unreadableArchive(asOperatingError(thrown).message);
+    }
+  };
 }
 
-function decoderOf(library: Pick<typeof zstd, 'createDecompressStream'>): Decoder {
+function decoderOf(library: Pick<typeof lz4, 'createDecompressStream'>): Decoder {
   return async function* (compressed) {
     const stream = await library.createDecompressStream({ maxOutput: ARCHIVE_BYTES_MAX });
     try {
@@ -35,7 +37,7 @@ function decoderOf(library: Pick<typeof zstd, 'createDecompressStream'>): Decode
       }
       yield stream.finish();
     } catch (thrown) {
-      if (!(thrown instanceof zstd.CompressError)) throw thrown;
+      if (!(thrown instanceof lz4.CompressError)) throw thrown;
       const code: number = thrown.code;
       throw code === SIZE_LIMIT ? archiveTooLarge() : unreadableArchive(thrown.message);
     } finally {
@@ -63,9 +65,9 @@ async function* decodeBzip2(compressed: Buffer): AsyncGenerator<Uint8Array> {
 
 /** Each pattern matches the first bytes of a format, in hexadecimal. */
 const FORMATS: readonly (readonly [RegExp, Decoder])[] = [
-  [/^1f8b08/, decodeGzip],
+  [/^1f8b08/, streamDecoder(createGunzip)],
   [/^ff060000/, decodeS2],
-  [/^(28b52ffd|5.2a4d18)/, decoderOf(zstd)],
+  [/^(28b52ffd|5.2a4d18)/, streamDecoder(createZstdDecompress)],
   [/^04224d18/, decoderOf(lz4)],
   [/^425a683.314159265359/, decodeBzip2],
 ];
