@@ -54,7 +54,7 @@ export async function otherOwner(path: string): Promise<Owner | undefined> {
  */
 async function forOwner<T>(path: string, use: (pinned: string, owner: Owner) => Promise<T>): Promise<T | undefined> {
   if ((await otherOwner(dirname(path))) === undefined) return undefined;
-  const parent = await open(dirname(path), O_DIRECTORY);
+  await using parent = await open(dirname(path), O_DIRECTORY);
   try {
     const owner = await parent.stat();
     if (owner.uid === 0) throw new OperatingError('ESTALE', 'the directory was replaced', { path });
@@ -62,8 +62,6 @@ async function forOwner<T>(path: string, use: (pinned: string, owner: Owner) => 
   } catch (thrown) {
     const { code, message } = asOperatingError(thrown);
     throw new OperatingError(code, message.replaceAll(pathOf(parent), dirname(path)), { path, cause: thrown });
-  } finally {
-    await parent.close();
   }
 }
 

@@ -34,13 +34,9 @@ export function findNodeLicence({ path }: Pick<PackagedNode, 'path'>): string | 
 }
 
 async function isForArm64(file: string): Promise<boolean> {
-  const handle = await open(file);
-  try {
-    const { buffer } = await handle.read(new DataView(new ArrayBuffer(2)), 0, 2, MACHINE_OFFSET);
-    return buffer.getUint16(0, true) === EM_AARCH64;
-  } finally {
-    await handle.close();
-  }
+  await using handle = await open(file);
+  const { buffer } = await handle.read(new DataView(new ArrayBuffer(2)), 0, 2, MACHINE_OFFSET);
+  return buffer.getUint16(0, true) === EM_AARCH64;
 }
 
 async function askNode(file: string): Promise<PackagedNode> {

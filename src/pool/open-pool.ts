@@ -9,6 +9,7 @@
  * layers (I8).
  */
 import { must } from '../base/assert.js';
+import { autoClose } from '../base/auto-close.js';
 import { createCipher } from '../base/crypto/message-cipher.js';
 import { DecodeError } from '../base/data/bytes.js';
 import { asOperatingError, OperatingError } from '../base/errors.js';
@@ -400,47 +401,43 @@ class PoolOpener {
     this.#closing.push(() => {
       journal.close();
     });
-    const data = await openRecoveredData(diskSet, environment, log);
-    try {
-      progress('Opening the index…');
-      const voters: Voter[] = diskSet
-        .members()
-        .filter(({ member }) => member.voter)
-        .map(({ member, disk }) => ({ number: member.number, disk }));
-      const opened = await this.#layers.openQuorumLog({
-        lineage,
-        membershipStands: () => diskSet.membershipStands(),
-        voterFailed: (number, error) => {
-          voterFailed(diskSet, number, error);
-        },
-        poolId: definition.poolId,
-        cipher: createCipher('log', environment),
-        clock: environment.clock,
-        voters,
-        disks: diskSet,
-        others: diskSet.members().flatMap(({ member, disk }) => (member.voter || disk === undefined ? [] : [disk])),
-        acknowledgements: describeVoters(diskSet.membership).acknowledgements,
-        working,
-        replicas: environment.replicas,
-        journal,
-        get commitIntervalMs() {
-          return (wiring.pool?.settings ?? effectiveSettings(definition.settings)).commitIntervalMs;
-        },
-        syncData: () => wiring.sync(),
-        verifyEntry: (entry) => data.verifyEntry(entry),
-        mayReturn: () => data.mayReturn(),
-        ...(onCut !== undefined && { onCut }),
-        log,
-      });
-      // The log is closed before the data plane, since its last flush syncs the data.
-      this.#closing.push(() => wiring.storage?.close());
-      this.#closing.push(() => this.#closeLog(opened.log, journal));
-      this.#report(opened, shownPosition);
-      wiring.follow(opened.log, voters);
-      return { quorum: opened.log, working, doubtful: data.doubtful() };
-    } finally {
-      await data.close();
-    }
+    await using data = autoClose(await openRecoveredData(diskSet, environment, log));
+    progress('Opening the index…');
+    const voters: Voter[] = diskSet
+      .members()
+      .filter(({ member }) => member.voter)
+      .map(({ member, disk }) => ({ number: member.number, disk }));
+    const opened = await this.#layers.openQuorumLog({
+      lineage,
+      membershipStands: () => diskSet.membershipStands(),
+      voterFailed: (number, error) => {
+        voterFailed(diskSet, number, error);
+      },
+      poolId: definition.poolId,
+      cipher: createCipher('log', environment),
+      clock: environment.clock,
+      voters,
+      disks: diskSet,
+      others: diskSet.members().flatMap(({ member, disk }) => (member.voter || disk === undefined ? [] : [disk])),
+      acknowledgements: describeVoters(diskSet.membership).acknowledgements,
+      working,
+      replicas: environment.replicas,
+      journal,
+      get commitIntervalMs() {
+        return (wiring.pool?.settings ?? effectiveSettings(definition.settings)).commitIntervalMs;
+      },
+      syncData: () => wiring.sync(),
+      verifyEntry: (entry) => data.verifyEntry(entry),
+      mayReturn: () => data.mayReturn(),
+      ...(onCut !== undefined && { onCut }),
+      log,
+    });
+    // The log is closed before the data plane, since its last flush syncs the data.
+    this.#closing.push(() => wiring.storage?.close());
+    this.#closing.push(() => this.#closeLog(opened.log, journal));
+    this.#report(opened, shownPosition);
+    wiring.follow(opened.log, voters);
+    return { quorum: opened.log, working, doubtful: data.doubtful() };
   }
 
   #report({ cutEntries, journalEntries, recovered: point, log: quorum }: OpenedLog, shownPosition: number): void {

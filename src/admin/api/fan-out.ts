@@ -85,8 +85,7 @@ export async function fanOut<T>(
   const slots = new Semaphore(PARTITIONS_AT_ONCE);
   const begun = new Map<number, Promise<T>>();
   const begin = (partition: number): Promise<T> => {
-    const outcome = begun.get(partition) ?? slots.run(async () => work(partition));
-    begun.set(partition, outcome);
+    const outcome = begun.getOrInsertComputed(partition, () => slots.run(async () => work(partition)));
     return outcome;
   };
   for (;;) {

@@ -172,8 +172,7 @@ export class Agenda implements PlanView {
   sorted(): AgendaItem[] {
     const subjects = new Map<string, number>();
     const placed = [...this.#items.values()].map((item) => {
-      const subject = subjects.get(subjectId(item)) ?? subjects.size;
-      subjects.set(subjectId(item), subject);
+      const subject = subjects.getOrInsertComputed(subjectId(item), () => subjects.size);
       const isLeaving = this.get(sibling(item, EXISTS))?.origin === 'record';
       const removal = SUBJECT_KINDS.length + REMOVAL_ORDER.indexOf(item.kind);
       const phase = isLeaving ? removal : SUBJECT_KINDS.indexOf(item.kind);

@@ -42,9 +42,8 @@ export class EntryValues {
   }
 
   set(entry: ConfigEntryName, value: unknown): void {
-    const values = this.#bySubject.get(subjectId(entry)) ?? new Map<string, StoredValue>();
+    const values = this.#bySubject.getOrInsert(subjectId(entry), new Map());
     values.set(entryId(entry), { entry, value });
-    this.#bySubject.set(subjectId(entry), values);
   }
 
   deleteSubject(subject: Subject): void {

@@ -3,6 +3,7 @@
  * operator and the owner of the control socket can, who may also read the pool's own files.
  */
 import * as v from 'valibot';
+import { autoClose } from '../../base/auto-close.js';
 import { about, count, text, texts } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
 import type { BackupService } from '../../copies/backup/backup-service.js';
@@ -38,13 +39,9 @@ async function withPoint<T>(
   const { BackupReader } = await import('../../copies/backup/restore/browse/backup-reader.js');
   const partition = whole === undefined ? undefined : (cluster?.partition ?? 0);
   const connect = (address: string) => openDestination({ ...target, address }, { ...work, random });
-  const reader = new BackupReader(connect, whole ?? target.address, partition);
-  try {
-    const opened = await reader.open({ point, own: ownBackup(backups.backupContext, backup), damaged: damage?.points });
-    return await use(opened);
-  } finally {
-    await reader.close();
-  }
+  await using reader = autoClose(new BackupReader(connect, whole ?? target.address, partition));
+  const opened = await reader.open({ point, own: ownBackup(backups.backupContext, backup), damaged: damage?.points });
+  return await use(opened);
 }
 
 /**

@@ -4,6 +4,7 @@
  * refused. A daemon that will mount or serve the pool takes the lock too (`open-ahead.ts`). The lock only orders the
  * contenders: the locks on the disks decide which process owns the pool (I9).
  */
+import { autoClose } from '../../base/auto-close.js';
 import { crashOnBug, isErrno } from '../../base/errors.js';
 import { openNativeDirectory } from '../../data/disk/device/native-disk.js';
 import { ensureFolder, poolPaths, type Folders } from '../../pool/config/folders.js';
@@ -20,20 +21,16 @@ export async function withOpeningLock<T>(
   const { opening } = poolPaths(folders, pool);
   await ensureFolder(folders.run, true);
   await ensureFolder(opening, true);
-  const directory = await openNativeDirectory(opening);
-  try {
-    // If locking fails for any other reason, proceed without the lock.
-    const free = await directory.lock().then(
-      () => true,
-      (error: unknown) => {
-        crashOnBug(error);
-        return !isErrno(error, 'EBUSY');
-      },
-    );
-    return free ? await open() : undefined;
-  } finally {
-    await directory.close();
-  }
+  await using directory = autoClose(await openNativeDirectory(opening));
+  // If locking fails for any other reason, proceed without the lock.
+  const free = await directory.lock().then(
+    () => true,
+    (error: unknown) => {
+      crashOnBug(error);
+      return !isErrno(error, 'EBUSY');
+    },
+  );
+  return free ? await open() : undefined;
 }
 
 /** Returns true if another process holds the lock. */

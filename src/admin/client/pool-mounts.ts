@@ -1,4 +1,5 @@
 /** Finds where a pool, or any part of its cluster, is mounted on this machine or was last mounted. */
+import { autoClose } from '../../base/auto-close.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
 import { isPoolMount, mountTable, type MountEntry } from '../../frontend/fuse/mount-table.js';
 import type { Folders } from '../../pool/config/folders.js';
@@ -36,13 +37,9 @@ async function findMount(
 }
 
 async function askDaemon(folders: Folders, definition: PoolDefinition): Promise<string | null | undefined> {
-  const client = await reachDaemon(folders, definition);
-  try {
-    const status = await client?.request({ verb: 'status' }).catch(ignoreCodes('ECONNRESET'));
-    return status?.mountpoint;
-  } finally {
-    client?.close();
-  }
+  using client = autoClose(await reachDaemon(folders, definition));
+  const status = await client?.request({ verb: 'status' }).catch(ignoreCodes('ECONNRESET'));
+  return status?.mountpoint;
 }
 
 /** Returns at most one mount for a pool, and one for each partition of a cluster. It does not open the pool. */

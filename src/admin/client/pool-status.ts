@@ -5,6 +5,7 @@
  */
 import { readFile } from 'node:fs/promises';
 import { systemClock, resultWithin } from '../../base/async/clock.js';
+import { autoClose } from '../../base/auto-close.js';
 import { describeProcess, processTitle } from '../../base/describe-process.js';
 import { asOperatingError, crashOnBug, isErrno, OperatingError } from '../../base/errors.js';
 import { ignoreAbsent } from '../../base/expected-errors.js';
@@ -46,7 +47,7 @@ export async function poolStatus(folders: Folders, definition: PoolDefinition): 
 
 /** Returns the daemon's status report, or undefined if no daemon runs. */
 async function daemonStatus(folders: Folders, definition: PoolDefinition): Promise<StatusReport | undefined> {
-  const client = await reachDaemon(folders, definition);
+  using client = autoClose(await reachDaemon(folders, definition));
   if (client === undefined) return undefined;
   try {
     return await client.request({ verb: 'status' });
@@ -54,8 +55,6 @@ async function daemonStatus(folders: Folders, definition: PoolDefinition): Promi
     // The daemon may have exited between the connection and the request.
     if (!(error instanceof OperatingError) || error.code !== 'ECONNRESET') throw error;
     return undefined;
-  } finally {
-    client.close();
   }
 }
 
@@ -107,7 +106,7 @@ async function refuseServedPool(folders: Folders, definition: PoolDefinition, st
 
 /** A failure means that the daemon is already closing. The locks on the disks cover that time. */
 async function stopServedBackup(folders: Folders, definition: PoolDefinition): Promise<void> {
-  const client = await reachDaemon(folders, definition);
+  using client = autoClose(await reachDaemon(folders, definition));
   try {
     // Another daemon may have taken its place.
     if (client === undefined || (await client.request({ verb: 'status' })).work !== SERVED_BACKUP) return;
@@ -115,8 +114,6 @@ async function stopServedBackup(folders: Folders, definition: PoolDefinition): P
     await resultWithin(OWNER_LIMIT_MS, stopped.catch(crashOnBug));
   } catch (error) {
     crashOnBug(error);
-  } finally {
-    client?.close();
   }
 }
 

@@ -18,9 +18,8 @@ export async function bucketEvidence(
     const primary = splitBuckets.get(bucket.directory)?.primary;
     if (primary !== undefined && primary !== cluster?.partition) continue;
     for (const protection of await listMissingProtections(context, bucket)) {
-      const names = unprotectedBuckets.get(protection) ?? [];
+      const names = unprotectedBuckets.getOrInsert(protection, []);
       names.push(bucket.name);
-      unprotectedBuckets.set(protection, names);
     }
     // A hold is the usual state of a mirror.
     if (withholdsAccess(bucket) && (await mirrors.around(bucket.directory)) === undefined) {

@@ -1,6 +1,7 @@
 /** Examines whether the file from which a backup got its key is still there, and still opens the backup. */
 import { basename, dirname } from 'node:path';
 import { LRUCache } from 'lru-cache';
+import { autoClose } from '../../base/auto-close.js';
 import { asOperatingError, isErrno } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
 import { MiB } from '../../base/limits.js';
@@ -20,22 +21,18 @@ const KEY_BYTES_MAX = 1 * MiB;
 const verdicts = new LRUCache<string, boolean>({ max: BACKUPS_MAX });
 
 async function opens(path: string, { target: { key } }: Backup, { clock, signal }: BackupWork): Promise<boolean> {
-  const directory = await HeldDirectory.open(dirname(path), clock, signal);
-  try {
-    const version = await directory.stat(basename(path));
-    if (key?.slot === undefined) return true;
-    const attempt = JSON.stringify([path, version, key.slot]);
-    const known = verdicts.get(attempt);
-    if (known !== undefined) return known;
-    const secret = await directory.read(basename(path), 0, KEY_BYTES_MAX);
-    const header = { id: key.store, slots: [key.slot] };
-    const derived =
-      secret.length > 0 && (await unlockRepository(header, new Secret(secret)).catch(ignoreCodes('EACCES')));
-    verdicts.set(attempt, Boolean(derived));
-    return Boolean(derived);
-  } finally {
-    directory.close();
-  }
+  using directory = autoClose(await HeldDirectory.open(dirname(path), clock, signal));
+  const version = await directory.stat(basename(path));
+  if (key?.slot === undefined) return true;
+  const attempt = JSON.stringify([path, version, key.slot]);
+  const known = verdicts.get(attempt);
+  if (known !== undefined) return known;
+  const secret = await directory.read(basename(path), 0, KEY_BYTES_MAX);
+  const header = { id: key.store, slots: [key.slot] };
+  const derived =
+    secret.length > 0 && (await unlockRepository(header, new Secret(secret)).catch(ignoreCodes('EACCES')));
+  verdicts.set(attempt, Boolean(derived));
+  return Boolean(derived);
 }
 
 /** Returns what is wrong with the key file, as the rest of a sentence. */

@@ -79,42 +79,38 @@ export async function putBack(
   const stats = await stat(path).catch(failed);
   if (!stats.isFile()) refuse('EINVAL', `${path} is not a regular file`);
 
-  const handle = await open(path).catch(failed);
-  try {
-    const { size, ctimeNs } = await handle.stat({ bigint: true });
-    const copy = new Copy(handle, ctimeNs);
-    let extents = 0;
-    let bytes = 0;
-    let digestedBytes = 0;
-    if (Number(size) !== file.inode.size) differs(`it has ${size} bytes instead of ${file.inode.size}`);
-    for await (const lost of file.lostExtents()) {
-      extents++;
-      bytes += countLostBytes(lost.pieces);
-      if (await matchesDigests(pool.diskSet.membership.poolId, lost, copy)) {
-        digestedBytes += countLostBytes(lost.pieces);
-      }
+  await using handle = await open(path).catch(failed);
+  const { size, ctimeNs } = await handle.stat({ bigint: true });
+  const copy = new Copy(handle, ctimeNs);
+  let extents = 0;
+  let bytes = 0;
+  let digestedBytes = 0;
+  if (Number(size) !== file.inode.size) differs(`it has ${size} bytes instead of ${file.inode.size}`);
+  for await (const lost of file.lostExtents()) {
+    extents++;
+    bytes += countLostBytes(lost.pieces);
+    if (await matchesDigests(pool.diskSet.membership.poolId, lost, copy)) {
+      digestedBytes += countLostBytes(lost.pieces);
     }
-    if (extents === 0) refuse('EALREADY', 'the file has no lost data');
-    await compareReadable(file, copy);
-
-    let proofs = await objectProofs(file, copy);
-    if (bytes > 0 && digestedBytes === bytes) proofs = [...proofs, 'shard-digests'];
-    if (bytes > 0 && proofs.length === 0 && !unverified) {
-      throw new OperatingError(
-        'EPERM',
-        'the size and the readable bytes agree, but the pool has no checksum of the lost ones',
-        { hint: 'Nothing was changed. If you are sure that the copy is the original, add --unverified.' },
-      );
-    }
-
-    for await (const lost of file.lostExtents()) {
-      const whole = { bytes: lost.extent.bytes, data: await copy.read(lost.extent.offset, lost.extent.bytes) };
-      await repairs.replace(lost, [whole], inodeStorageClass(file.inode));
-    }
-    return { bytes, verified_by: proofs };
-  } finally {
-    await handle.close();
   }
+  if (extents === 0) refuse('EALREADY', 'the file has no lost data');
+  await compareReadable(file, copy);
+
+  let proofs = await objectProofs(file, copy);
+  if (bytes > 0 && digestedBytes === bytes) proofs = [...proofs, 'shard-digests'];
+  if (bytes > 0 && proofs.length === 0 && !unverified) {
+    throw new OperatingError(
+      'EPERM',
+      'the size and the readable bytes agree, but the pool has no checksum of the lost ones',
+      { hint: 'Nothing was changed. If you are sure that the copy is the original, add --unverified.' },
+    );
+  }
+
+  for await (const lost of file.lostExtents()) {
+    const whole = { bytes: lost.extent.bytes, data: await copy.read(lost.extent.offset, lost.extent.bytes) };
+    await repairs.replace(lost, [whole], inodeStorageClass(file.inode));
+  }
+  return { bytes, verified_by: proofs };
 }
 
 async function compareReadable(file: LostFile, copy: Copy): Promise<void> {

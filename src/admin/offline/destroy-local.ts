@@ -4,6 +4,7 @@
  */
 import { lstat, rm, rmdir } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
+import { autoClose } from '../../base/auto-close.js';
 import { asOperatingError } from '../../base/errors.js';
 import { ignoreCodes, ignoreAbsent, ignoreInCleanup } from '../../base/expected-errors.js';
 import { existsOrThrow } from '../../base/owned-files.js';
@@ -63,13 +64,9 @@ async function stateLayout(folders: Folders, pool: PoolIdentity): Promise<OwnFil
 
 /** @param root may be a symbolic link, because it is a directory that the operator chose */
 async function removeBelow(root: string, layout: OwnFileLayout): Promise<void> {
-  const opened = await openNativeDirectory(root).catch(ignoreCodes('ENOENT'));
+  await using opened = autoClose(await openNativeDirectory(root).catch(ignoreCodes('ENOENT')));
   if (opened === undefined) return;
-  try {
-    await removeOwn(opened, await listOwn(opened, layout));
-  } finally {
-    await opened.close();
-  }
+  await removeOwn(opened, await listOwn(opened, layout));
 }
 
 /**

@@ -2,6 +2,7 @@
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
+import { autoClose } from '../../base/auto-close.js';
 import { text, flag, count, about, decimal, type Infer, integer } from '../../base/data/schemas.js';
 import { OperatingError } from '../../base/errors.js';
 import { KiB } from '../../base/limits.js';
@@ -156,18 +157,14 @@ async function read(
   request: Parsed<typeof versionFields> & { readonly from: number },
 ): Promise<VersionPiece> {
   const version = await existingVersion(store, bucket, request);
-  const reader = await store.open(bucket, request.key, version);
+  await using reader = autoClose(await store.open(bucket, request.key, version));
   if (reader === undefined) throw noContent(request.id);
-  try {
-    const { size, etag, modified, customerKey } = reader.info;
-    if (customerKey !== undefined) throw needsCustomerKey();
-    const start = Math.min(request.from, size);
-    const pieces: Buffer[] = [];
-    for await (const piece of reader.read(start, Math.min(start + PIECE_BYTES, size))) pieces.push(Buffer.from(piece));
-    return { size, etag, modified, data: Buffer.concat(pieces).toString('base64') };
-  } finally {
-    await reader.close();
-  }
+  const { size, etag, modified, customerKey } = reader.info;
+  if (customerKey !== undefined) throw needsCustomerKey();
+  const start = Math.min(request.from, size);
+  const pieces: Buffer[] = [];
+  for await (const piece of reader.read(start, Math.min(start + PIECE_BYTES, size))) pieces.push(Buffer.from(piece));
+  return { size, etag, modified, data: Buffer.concat(pieces).toString('base64') };
 }
 
 const inBucket = { access: 'console', route: ofBucket } as const;

@@ -19,11 +19,7 @@ export class IdSet {
 
   add(id: number): void {
     const bit = id % BLOCK_IDS;
-    let block = this.#blocks.get(id - bit);
-    if (block === undefined) {
-      block = new Uint8Array(BLOCK_IDS / 8);
-      this.#blocks.set(id - bit, block);
-    }
+    const block = this.#blocks.getOrInsertComputed(id - bit, () => new Uint8Array(BLOCK_IDS / 8));
     block[bit >> 3] = (block[bit >> 3] ?? 0) | (1 << (bit & 7));
   }
 

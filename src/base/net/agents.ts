@@ -4,7 +4,7 @@ import { Agent as HttpsAgent } from 'node:https';
 import type { OnReadOpts } from 'node:net';
 import { ADDRESS_ATTEMPT_MS, CONNECT_MS, IDLE_CONNECTION_MS } from './limits.js';
 import { chooseProxy } from './proxies.js';
-import { createTrustContext, serverIdentityOptions, trustSystem } from './trust.js';
+import { checkIdentity, createTrustContext, serverIdentityOptions, trustSystem } from './trust.js';
 
 export interface AgentOptions {
   /** The only authorities that a server is checked against, in PEM. */
@@ -56,5 +56,8 @@ export function createSdkAgents(region: string): Record<'httpAgent' | 'httpsAgen
   const endpoint = URL.parse(ofService ?? ofAll ?? '')?.origin ?? `https://sts.${region}.amazonaws.com`;
   const options = connectionOptions(endpoint, {});
   trustSystem();
-  return { httpAgent: new HttpAgent(options), httpsAgent: new HttpsAgent(options) };
+  return {
+    httpAgent: new HttpAgent(options),
+    httpsAgent: new HttpsAgent({ ...options, checkServerIdentity: checkIdentity }),
+  };
 }

@@ -47,12 +47,16 @@ function checkIPv6(host: string, certificate: PeerCertificate): Error | undefine
   return Object.assign(error, { code: 'ERR_TLS_CERT_ALTNAME_INVALID' });
 }
 
+/** Returns an error unless the certificate has this name or address. */
+export function checkIdentity(host: string, certificate: PeerCertificate): Error | undefined {
+  return isIPv6(host) ? checkIPv6(host, certificate) : checkServerIdentity(host, certificate);
+}
+
 /** Returns the options that check a certificate against this name or address, whichever name a library passes on. */
 export function serverIdentityOptions(hostname: string): ServerIdentity {
   const host = withoutBrackets(hostname);
-  const check = isIPv6(host) ? checkIPv6 : checkServerIdentity;
   return {
     servername: isIP(host) === 0 ? host : '',
-    checkServerIdentity: (_, certificate) => check(host, certificate),
+    checkServerIdentity: (_, certificate) => checkIdentity(host, certificate),
   };
 }

@@ -1,4 +1,5 @@
 /** Reads the superblock that a cluster keeps in etcd. Its key slots are the ones in force, whatever the stores hold. */
+import { autoClose } from '../../base/auto-close.js';
 import { OperatingError } from '../../base/errors.js';
 import { awaitEtcd, connectEtcd } from '../../cluster/etcd/connect.js';
 import { WitnessClient } from '../../cluster/etcd/witness-client.js';
@@ -22,13 +23,9 @@ export async function readClusterSuperblock({ name, partition, etcd }: ClusterSe
     });
   }
   const manager = findServiceManager(process.env, process.pid);
-  const kv = await connectEtcd(etcd, name);
-  try {
-    const witness = new WitnessClient(kv, name, partition);
-    const opener = objectOpener(() => Promise.resolve(witness));
-    const waiting = manager && ((status: string) => manager.starting(status, START_EXTENSION_MS));
-    return await awaitEtcd(() => withDirectory(opener, witness.address, readSuperblock), waiting);
-  } finally {
-    kv.close();
-  }
+  using kv = autoClose(await connectEtcd(etcd, name));
+  const witness = new WitnessClient(kv, name, partition);
+  const opener = objectOpener(() => Promise.resolve(witness));
+  const waiting = manager && ((status: string) => manager.starting(status, START_EXTENSION_MS));
+  return await awaitEtcd(() => withDirectory(opener, witness.address, readSuperblock), waiting);
 }

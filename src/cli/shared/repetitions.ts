@@ -31,9 +31,8 @@ export function watchOptions(command: Command): void {
     const key = option.attributeName();
     const flag = option.long ?? option.flags.slice(0, 2);
     command.on(`option:${option.name()}`, (value?: string) => {
-      const earlier = mentions.get(key) ?? [];
+      const earlier = mentions.getOrInsert(key, []);
       earlier.push({ flag, value, isVariadic: option.variadic });
-      mentions.set(key, earlier);
     });
   }
 }

@@ -285,15 +285,9 @@ export class Endpoint {
   #client(method: Method): Client {
     if (this.#closed) throw etcdFailure(this.url, 'the connection was closed');
     const service = method.slice(0, method.indexOf('/'));
-    let client = this.#clients.get(service);
-    if (client === undefined) {
-      client = createClient(
-        this.url,
-        this.#access,
-        service === 'Watch' || service === 'Lease' ? PING_MS.stream : PING_MS.other,
-      );
-      this.#clients.set(service, client);
-    }
+    const client = this.#clients.getOrInsertComputed(service, () =>
+      createClient(this.url, this.#access, service === 'Watch' || service === 'Lease' ? PING_MS.stream : PING_MS.other),
+    );
     return client;
   }
 

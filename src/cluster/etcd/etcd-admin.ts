@@ -124,8 +124,7 @@ export class EtcdAdmin {
 
   /** Works like `#at`, but keeps the connection until it fails. */
   async #ask<T>({ clientUrls: [url = ''] }: EtcdMember, use: (own: Endpoint) => Promise<T>): Promise<T> {
-    const own = this.#kept.get(url) ?? this.opened.endpointAt(url);
-    this.#kept.set(url, own);
+    const own = this.#kept.getOrInsertComputed(url, () => this.opened.endpointAt(url));
     try {
       return await use(own);
     } catch (thrown) {

@@ -3,6 +3,7 @@
  * format.
  */
 import { Buffer } from 'node:buffer';
+import { autoClose } from '../../base/auto-close.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
 import { checksum, CHECKSUM_BYTES, sameBytes } from '../../base/native/checksums.js';
 import type { ListedPage, ObjectClient } from '../../data/disk/object/object-client.js';
@@ -30,12 +31,8 @@ export async function withStore<T>(
   address: string,
   use: (client: ObjectClient) => Promise<T>,
 ): Promise<T> {
-  const client = await connect(address);
-  try {
-    return await use(client);
-  } finally {
-    client.close();
-  }
+  using client = autoClose(await connect(address));
+  return await use(client);
 }
 
 export async function* listPages(client: ObjectClient, prefix: string, delimited = false): AsyncGenerator<ListedPage> {

@@ -13,6 +13,7 @@ import { PendingWork } from '../../base/async/in-flight.js';
 import type { Cancel } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
+import { autoClose } from '../../base/auto-close.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
 import type { PoolMember } from '../../data/disk/identity/membership.js';
@@ -285,20 +286,16 @@ export class Checkpointer {
 
   async #writeFull({ members, alone }: FullRunRequest): Promise<void> {
     const { replica, clock, log } = this.#options;
-    const view = replica.view(true);
-    try {
-      const content = fullContent(view, clock, this.#appender.logBytes);
-      await this.#appender.durable(view.point.position);
-      const { name, point, rows, bytes, durationMs } = await this.#stores.write(
-        content,
-        (run) => this.#record(run, { alone }),
-        members,
-      );
-      this.#needsFullRun = false;
-      log('info', 'wrote a checkpoint', { name, position: point.position, rows, bytes, durationMs });
-    } finally {
-      view.close();
-    }
+    using view = autoClose(replica.view(true));
+    const content = fullContent(view, clock, this.#appender.logBytes);
+    await this.#appender.durable(view.point.position);
+    const { name, point, rows, bytes, durationMs } = await this.#stores.write(
+      content,
+      (run) => this.#record(run, { alone }),
+      members,
+    );
+    this.#needsFullRun = false;
+    log('info', 'wrote a checkpoint', { name, position: point.position, rows, bytes, durationMs });
   }
 
   #mergeIfDue(): void {
@@ -319,14 +316,13 @@ export class Checkpointer {
     for (const merge of due) {
       const mergeKind = merge.runs[0]?.from === undefined ? 'full' : merge.level;
       const kind = merge.runs.length === 1 ? 'copy' : mergeKind;
-      const attempts = this.#merges.get(kind) ?? {
+      const attempts = this.#merges.getOrInsertComputed(kind, () => ({
         failure: undefined,
         failures: 0,
         notBeforeMs: 0,
         inputs: [],
         unreadable: 0,
-      };
-      this.#merges.set(kind, attempts);
+      }));
       unused.delete(kind);
       const overlaps = [...this.#merges.values()].some(({ inputs }) => merge.runs.some((run) => hasRun(inputs, run)));
       if (!overlaps && attempts.inputs.length === 0 && this.#mayAttempt(attempts)) {

@@ -150,8 +150,12 @@ export class HighWaterMarks {
 
   /** Resolves when the store's marks were checked and, unless `position` is 0, it has one at that position or later. */
   async #reach(address: string, position: number): Promise<void> {
-    const store = this.#stores.get(address) ?? { keys: undefined, position: -1, step: undefined, client: undefined };
-    this.#stores.set(address, store);
+    const store = this.#stores.getOrInsertComputed(address, () => ({
+      keys: undefined,
+      position: -1,
+      step: undefined,
+      client: undefined,
+    }));
     while (store.position < position) {
       store.step ??= (
         store.keys === undefined ? this.#check(address, store) : this.#write(address, store, store.keys)

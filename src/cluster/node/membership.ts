@@ -1,6 +1,7 @@
 /** What the commands `ostraka cluster init`, `join` and `leave` do. None of it needs a running node. */
 import { rm } from 'node:fs/promises';
 import { systemRandom } from '../../base/async/clock.js';
+import { autoClose } from '../../base/auto-close.js';
 import { newUuid } from '../../base/data/ids.js';
 import { OperatingError } from '../../base/errors.js';
 import { ignoreCodes, ignoreInCleanup } from '../../base/expected-errors.js';
@@ -121,10 +122,6 @@ export async function forgetCluster(folders: Folders, cluster: string, keepsRepl
 }
 
 async function withStoppedNode(folders: Folders, cluster: string, action: () => Promise<void>): Promise<void> {
-  const lock = await takeLocalLock(folders, cluster, 'node');
-  try {
-    await action();
-  } finally {
-    await lock.close();
-  }
+  await using _lock = autoClose(await takeLocalLock(folders, cluster, 'node'));
+  await action();
 }

@@ -141,8 +141,7 @@ export class PartitionCaller<M extends Methods<M>> {
       let reason = 'the leader is stopping';
       try {
         socket = this.#takeIdle(partition) ?? (await this.peers.attempt(partition, this.service));
-        const messages = this.#streams.get(socket) ?? messagesOf(socket);
-        this.#streams.set(socket, messages);
+        const messages = this.#streams.getOrInsertComputed(socket, messagesOf);
         this.#busy.add(socket);
         answer = await exchange(messages, name, argument);
       } catch (thrown) {

@@ -4,6 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import type { Semaphore } from '../../base/async/semaphore.js';
+import { autoClose } from '../../base/auto-close.js';
 import { MiB } from '../../base/limits.js';
 import type { SourceStore } from '../../frontend/s3/api/partition.js';
 import {
@@ -46,26 +47,18 @@ class SourceServer {
   constructor(private readonly store: ObjectStore) {}
 
   async open({ bucket, key, version }: Name): Promise<{ info: ObjectInfo; data: Buffer | undefined } | undefined> {
-    const reader = await this.store.open(bucket, key, version);
+    await using reader = autoClose(await this.store.open(bucket, key, version));
     if (reader === undefined) return undefined;
-    try {
-      const bytes = storedBytes(reader.info);
-      return { info: reader.info, data: bytes <= INLINE_BYTES_MAX ? await readRange(reader, 0, bytes) : undefined };
-    } finally {
-      await reader.close();
-    }
+    const bytes = storedBytes(reader.info);
+    return { info: reader.info, data: bytes <= INLINE_BYTES_MAX ? await readRange(reader, 0, bytes) : undefined };
   }
 
   async with<T>({ bucket, key, version, content }: Opened, use: (reader: ObjectReader) => Promise<T>): Promise<T> {
-    const reader = await this.store.open(bucket, key, version);
-    try {
-      if (reader === undefined || contentOf(reader.info) !== content) {
-        throw new ObjectError('ObjectChanged', 'the source was replaced or deleted while it was copied');
-      }
-      return await use(reader);
-    } finally {
-      await reader?.close();
+    await using reader = autoClose(await this.store.open(bucket, key, version));
+    if (reader === undefined || contentOf(reader.info) !== content) {
+      throw new ObjectError('ObjectChanged', 'the source was replaced or deleted while it was copied');
     }
+    return await use(reader);
   }
 }
 

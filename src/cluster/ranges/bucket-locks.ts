@@ -6,8 +6,7 @@ export class BucketLocks {
   readonly #locks = new Map<string, { readonly mutex: Mutex; users: number }>();
 
   async run<T>(name: string, action: () => Promise<T>): Promise<T> {
-    const lock = this.#locks.get(name) ?? { mutex: new Mutex(LOCK_WAITERS_MAX), users: 0 };
-    this.#locks.set(name, lock);
+    const lock = this.#locks.getOrInsertComputed(name, () => ({ mutex: new Mutex(LOCK_WAITERS_MAX), users: 0 }));
     lock.users++;
     try {
       return await lock.mutex.enqueue(action);

@@ -1,6 +1,7 @@
 /** Writes the objects of a snapshot to the partitions that own their keys now. */
 import { isDeepStrictEqual } from 'node:util';
 import type { Time } from '../../base/async/clock.js';
+import { autoClose } from '../../base/auto-close.js';
 import { isSplit, findKeyRange } from '../../base/data/bucket-layout.js';
 import { isErrno, refuse } from '../../base/errors.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
@@ -59,25 +60,21 @@ export function movedBuckets(
       );
     }
     if (!(await admits(present?.modified))) return false;
-    const draft = await createMovedDraft(dependencies, object);
-    try {
-      const own = to === partition ? dependencies.objects.buckets.get(bucket.name) : undefined;
-      if (own !== undefined) {
-        await dependencies.objects.put(own, key, draft, options);
-      } else {
-        await sendDraft(dependencies, draft, (moved) =>
-          call(to, 'put', {
-            bucket,
-            key,
-            draft: { ...moved, from: partition, epoch: dependencies.epoch },
-            options: { ...options, precondition: undefined },
-          }),
-        );
-      }
-      return true;
-    } finally {
-      await draft.close();
+    await using draft = autoClose(await createMovedDraft(dependencies, object));
+    const own = to === partition ? dependencies.objects.buckets.get(bucket.name) : undefined;
+    if (own !== undefined) {
+      await dependencies.objects.put(own, key, draft, options);
+    } else {
+      await sendDraft(dependencies, draft, (moved) =>
+        call(to, 'put', {
+          bucket,
+          key,
+          draft: { ...moved, from: partition, epoch: dependencies.epoch },
+          options: { ...options, precondition: undefined },
+        }),
+      );
     }
+    return true;
   };
   return {
     async find(name) {

@@ -168,8 +168,7 @@ export class Primary implements BucketSharing {
 
   /** Runs the bucket's move until it ends, fails or passes to another primary. */
   run(name: string): Promise<void> {
-    const running = this.#runs.get(name) ?? this.#run(name).finally(() => this.#runs.delete(name));
-    this.#runs.set(name, running);
+    const running = this.#runs.getOrInsertComputed(name, () => this.#run(name).finally(() => this.#runs.delete(name)));
     return running;
   }
 

@@ -79,8 +79,11 @@ export class TransferWorkers implements DirectTransfers {
       (_, number) => this.#workers.get(number)?.transfers ?? 0,
     );
     const number = loads.indexOf(Math.min(...loads));
-    const worker = this.#workers.get(number) ?? { process: this.#start(number), transfers: 0, usedMs: 0 };
-    this.#workers.set(number, worker);
+    const worker = this.#workers.getOrInsertComputed(number, () => ({
+      process: this.#start(number),
+      transfers: 0,
+      usedMs: 0,
+    }));
     const count = (change: number): void => {
       worker.transfers += change;
       worker.usedMs = this.options.clock.monotonicMs();

@@ -52,8 +52,7 @@ export function withoutRestored(own: readonly OwnVersion[], rows: readonly Origi
     if (each.mark === undefined) return each;
     const origin = originDigest(parseSourceId(each.mark.id));
     const { version } = each.listed;
-    const copy = copies.get(origin) ?? version;
-    copies.set(origin, copy);
+    const copy = copies.getOrInsert(origin, version);
     // An older one is a copy that a run has repeated to correct the order.
     return copy === version || (version !== 0 && version < copy) ? each : { ...each, mark: undefined };
   });

@@ -73,9 +73,8 @@ export function compareHistories(there: readonly SourceVersion[], here: readonly
   const places = new Map<string, number[]>();
   for (const [at, { listed }] of here.entries()) {
     const print = `${listed.version === 0} ${listed.modified.seconds} ${listed.isMarker ? '' : `${listed.size} ${listed.etag}`}`;
-    const equal = places.get(print) ?? [];
+    const equal = places.getOrInsert(print, []);
     equal.push(at);
-    places.set(print, equal);
   }
   const matched: [SourceVersion, OwnVersion][] = [];
   const used = new Set<number>();

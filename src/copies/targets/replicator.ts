@@ -2,6 +2,7 @@
  * Copies the versions that a queue names to an S3 target, and records each copy in the version's row. A row of the
  * queue only says where to look: what is sent follows from the version and its row, so a repeated one sends nothing.
  */
+import { autoClose } from '../../base/auto-close.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { isTransient, errorHttpStatus } from '../../data/disk/s3/failures.js';
@@ -186,36 +187,32 @@ export class Replicator implements EventSender {
     // The permissions of a file do not travel with its copy.
     const bucket = actingAsOwner(store.accounts, name.bucket);
     if (version === REMOVAL) return (await store.head(bucket, key)) === undefined ? this.#sendDeletion(key) : { id };
-    const reader = await store.open(bucket, key, version);
+    await using reader = autoClose(await store.open(bucket, key, version));
     if (reader === undefined) {
       const isNewMarker = id === undefined && (await store.versions.marker(bucket, key, version)) !== undefined;
       return isNewMarker ? this.#sendDeletion(key) : { id };
     }
-    try {
-      const { info } = reader;
-      if (info.customerKey !== undefined) throw new VersionFailure('ENOKEY', 'only its S3 client has the key (SSE-C)');
-      const rule = findReplicationRule(
-        readOutboxRules(bucket).replication,
-        target.name,
-        key,
-        new Map(objectTags(info.metadata)),
-      );
-      // Without versions, the target has only the current one.
-      if (id === '' && !info.age.isCurrent) return { id };
-      const isNew = id === undefined;
-      const hasLocks = bucket.objectLock === true;
-      const copy = id ?? (await destination.put(reader, rule?.storage_class));
-      const lacks = await destination.update(info, copy, { hasLocks, isNew }).catch((thrown: unknown) => {
-        // The target's own rules may have removed the copy.
-        if (isNew || errorHttpStatus(asOperatingError(thrown)) !== 404 || asOperatingError(thrown).code === 'ENXIO') {
-          throw thrown;
-        }
-        return [];
-      });
-      return { id: copy, lacks };
-    } finally {
-      await reader.close();
-    }
+    const { info } = reader;
+    if (info.customerKey !== undefined) throw new VersionFailure('ENOKEY', 'only its S3 client has the key (SSE-C)');
+    const rule = findReplicationRule(
+      readOutboxRules(bucket).replication,
+      target.name,
+      key,
+      new Map(objectTags(info.metadata)),
+    );
+    // Without versions, the target has only the current one.
+    if (id === '' && !info.age.isCurrent) return { id };
+    const isNew = id === undefined;
+    const hasLocks = bucket.objectLock === true;
+    const copy = id ?? (await destination.put(reader, rule?.storage_class));
+    const lacks = await destination.update(info, copy, { hasLocks, isNew }).catch((thrown: unknown) => {
+      // The target's own rules may have removed the copy.
+      if (isNew || errorHttpStatus(asOperatingError(thrown)) !== 404 || asOperatingError(thrown).code === 'ENXIO') {
+        throw thrown;
+      }
+      return [];
+    });
+    return { id: copy, lacks };
   }
 
   /** A target without versioning would lose its only copy (I23). */

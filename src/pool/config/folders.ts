@@ -74,14 +74,12 @@ export async function ensureStateFolder(path: string): Promise<void> {
 
 /** Makes the creation, renaming and removal of a directory's entries durable. */
 export async function syncFolder(path: string): Promise<void> {
-  const folder = await open(path, 'r');
+  await using folder = await open(path, 'r');
   try {
     await folder.sync();
   } catch (error) {
     // Some file systems cannot sync a directory, such as 9p and the shared folders of virtual machines.
     if (asOperatingError(error).code !== 'EINVAL') throw error;
-  } finally {
-    await folder.close();
   }
 }
 

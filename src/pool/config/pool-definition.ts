@@ -8,6 +8,7 @@ import { basename, isAbsolute, join } from 'node:path';
 import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
+import { autoClose } from '../../base/auto-close.js';
 import { integer, uuid } from '../../base/data/schemas.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { POOL_DISKS_MAX } from '../../base/limits.js';
@@ -312,14 +313,10 @@ export function changeDefinition(
  * @throws OperatingError EBUSY if another process keeps the lock too long
  */
 export async function withConfigLock<T>(folders: Folders, action: () => Promise<T>): Promise<T> {
-  const folder = await openNativeDirectory(folders.config).catch(ignoreReportedElsewhere);
-  try {
-    // A missing or read-only directory needs no lock. The action reports the problem if it matters.
-    if (folder !== undefined) await takeLock(folder);
-    return await action();
-  } finally {
-    await folder?.close();
-  }
+  await using folder = autoClose(await openNativeDirectory(folders.config).catch(ignoreReportedElsewhere));
+  // A missing or read-only directory needs no lock. The action reports the problem if it matters.
+  if (folder !== undefined) await takeLock(folder);
+  return await action();
 }
 
 async function takeLock(folder: NativeDirectory): Promise<void> {

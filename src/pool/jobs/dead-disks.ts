@@ -415,9 +415,8 @@ export class DeadDisks implements DeadShards {
     const byClass = new Map<string, Map<DiskNumber, number>>();
     const add = (storageClass: number, disk: DiskNumber, bytes: number): void => {
       const { name } = this.#options.namespace.classes.defined.get(storageClass);
-      const byDisk = byClass.get(name) ?? new Map<DiskNumber, number>();
+      const byDisk = byClass.getOrInsert(name, new Map());
       byDisk.set(disk, (byDisk.get(disk) ?? 0) + bytes);
-      byClass.set(name, byDisk);
     };
     for (const [disk, content] of disks) {
       let standardBytes = content.bytes;

@@ -6,6 +6,7 @@
  */
 import { open, readdir, rm, stat } from 'node:fs/promises';
 import { basename, dirname, isAbsolute, join } from 'node:path';
+import { autoClose } from '../../base/auto-close.js';
 import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import type { Clock } from '../../base/async/clock.js';
 import type { MessageCipher } from '../../base/crypto/message-cipher.js';
@@ -398,16 +399,12 @@ export class BackupJobs {
     const { index, diskSet, clock } = this.#options;
     const path = exportPath(context.options);
     await checkReplaceable(path);
-    const view = index.view(true);
-    try {
-      const about = aboutView(view, diskSet, clock);
-      await index.durable(view.position);
-      const counted = new Counted(context, clock);
-      await writeFileDurably(path, counted.pieces(exportRows(view, about, (rows) => counted.pause(rows), this.cipher)));
-      return { path, position: view.position, rows: counted.rows, bytes: counted.bytes };
-    } finally {
-      view.close();
-    }
+    using view = autoClose(index.view(true));
+    const about = aboutView(view, diskSet, clock);
+    await index.durable(view.position);
+    const counted = new Counted(context, clock);
+    await writeFileDurably(path, counted.pieces(exportRows(view, about, (rows) => counted.pause(rows), this.cipher)));
+    return { path, position: view.position, rows: counted.rows, bytes: counted.bytes };
   }
 }
 

@@ -60,8 +60,7 @@ export class JobStore {
   }
 
   #keep(kind: string, kept: Kept): Kept | undefined {
-    const runs = this.#runs.get(kind) ?? [];
-    this.#runs.set(kind, runs);
+    const runs = this.#runs.getOrInsert(kind, []);
     runs.push(kept);
     return runs.length > JOB_RUNS_KEPT ? runs.shift() : undefined;
   }

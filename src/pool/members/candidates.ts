@@ -4,6 +4,7 @@
  */
 import { constants } from 'node:fs';
 import { access, realpath, stat, statfs } from 'node:fs/promises';
+import { autoClose } from '../../base/auto-close.js';
 import { OperatingError, asOperatingError } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
 import { openNativeDirectory } from '../../data/disk/device/native-disk.js';
@@ -122,23 +123,15 @@ export async function checkCandidate(
 }
 
 async function fileSystemOf(path: string): Promise<string | undefined> {
-  const directory = await openNativeDirectory(path);
-  try {
-    return (await directory.capacity()).fileSystem;
-  } finally {
-    await directory.close();
-  }
+  await using directory = autoClose(await openNativeDirectory(path));
+  return (await directory.capacity()).fileSystem;
 }
 
 /** Errors are ignored here, because initialising the disk reports them. */
 async function tryParts(path: string): Promise<boolean> {
   try {
-    const directory = await openNativeDirectory(path);
-    try {
-      return await freesParts(directory);
-    } finally {
-      await directory.close();
-    }
+    await using directory = autoClose(await openNativeDirectory(path));
+    return await freesParts(directory);
   } catch (error) {
     asOperatingError(error);
     return true;

@@ -1,6 +1,7 @@
 /** Reads the superblocks of directories without locking or changing anything. The pool need not be open. */
 import { readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { autoClose } from '../../base/auto-close.js';
 import { asOperatingError, type OperatingError } from '../../base/errors.js';
 import type { Capacity } from '../../data/disk/device/disk.js';
 import type { DiskSet } from '../../data/disk/disk-set.js';
@@ -25,12 +26,8 @@ export interface Inspected {
  * @throws OperatingError ENOENT if the directory holds no disk; EBADMSG if its superblock is damaged; and any I/O error
  */
 export async function inspectDisk(directory: string): Promise<Inspected> {
-  const opened = await openPlace(directory);
-  try {
-    return { directory, superblock: await readSuperblock(opened), capacity: await opened.capacity() };
-  } finally {
-    await opened.close();
-  }
+  await using opened = autoClose(await openPlace(directory));
+  return { directory, superblock: await readSuperblock(opened), capacity: await opened.capacity() };
 }
 
 /** Inspects several directories concurrently. The result has an error in place of each one that could not be read. */
@@ -57,7 +54,7 @@ export function newestMembership(found: readonly Inspected[]): Membership | unde
  */
 export async function lockOwner(directory: string, poolId: string): Promise<number | undefined> {
   if (isStoreAddress(directory)) return undefined;
-  const opened = await openNativeDirectory(directory).catch(ignoreAsUnknown);
+  await using opened = autoClose(await openNativeDirectory(directory).catch(ignoreAsUnknown));
   try {
     if (opened === undefined || (await readSuperblock(opened)).membership.poolId !== poolId) return undefined;
     const file = await opened.open(LOCK_FILE);
@@ -70,8 +67,6 @@ export async function lockOwner(directory: string, poolId: string): Promise<numb
   } catch (thrown) {
     asOperatingError(thrown);
     return undefined;
-  } finally {
-    await opened?.close();
   }
 }
 

@@ -6,6 +6,7 @@ import { lstat, mkdir, rm, rmdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { must } from '../../base/assert.js';
 import { systemRandom } from '../../base/async/clock.js';
+import { autoClose } from '../../base/auto-close.js';
 import type { KeySlot } from '../../base/crypto/key-slot-format.js';
 import { createSlot, type NewSlot } from '../../base/crypto/key-slots.js';
 import { KEY_BYTES, PoolKeys } from '../../base/crypto/pool-keys.js';
@@ -249,18 +250,14 @@ async function removeMade(directory: string): Promise<void> {
     for (const name of MADE_FILES) await rm(join(directory, name), { recursive: true, force: true });
     return;
   }
-  const store = await openPlace(directory);
-  try {
-    await store.lock();
-    const names = await store.list('');
-    for (const name of MADE_FILES) {
-      if (names.includes(name)) await store.unlink(name);
-    }
-    await store.syncDirectory('');
-    if ('erase' in store) await store.erase();
-  } finally {
-    await store.close();
+  await using store = autoClose(await openPlace(directory));
+  await store.lock();
+  const names = await store.list('');
+  for (const name of MADE_FILES) {
+    if (names.includes(name)) await store.unlink(name);
   }
+  await store.syncDirectory('');
+  if ('erase' in store) await store.erase();
 }
 
 /**

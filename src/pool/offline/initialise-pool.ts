@@ -3,6 +3,7 @@
  * then removes the marks of an unfinished pool. `createPool` and the simulation use it.
  */
 import { must } from '../../base/assert.js';
+import { autoClose } from '../../base/auto-close.js';
 import type { KeySlot } from '../../base/crypto/key-slot-format.js';
 import { signSlots } from '../../base/crypto/key-slots.js';
 import { OperatingError } from '../../base/errors.js';
@@ -38,20 +39,16 @@ export async function initialisePool(
 
 /** Gives each voter its empty log and index. */
 async function makeVoters({ clock, opener, replicas }: CreationEnvironment, membership: Membership): Promise<void> {
-  const diskSet = await openWatchedDiskSet({ opener, clock, membership, log: () => undefined });
-  try {
-    const voters = diskSet.members().filter(({ member }) => member.voter);
-    for (const { disk, reason } of voters) {
-      if (disk === undefined) {
-        throw reason ?? new OperatingError('EIO', 'a disk went offline while the pool was being created');
-      }
+  await using diskSet = autoClose(await openWatchedDiskSet({ opener, clock, membership, log: () => undefined }));
+  const voters = diskSet.members().filter(({ member }) => member.voter);
+  for (const { disk, reason } of voters) {
+    if (disk === undefined) {
+      throw reason ?? new OperatingError('EIO', 'a disk went offline while the pool was being created');
     }
-    await initialiseVoters({
-      poolId: membership.poolId,
-      voters: voters.map(({ member, disk }) => ({ number: member.number, disk: must(disk, 'checked above') })),
-      replicas,
-    });
-  } finally {
-    await diskSet.close();
   }
+  await initialiseVoters({
+    poolId: membership.poolId,
+    voters: voters.map(({ member, disk }) => ({ number: member.number, disk: must(disk, 'checked above') })),
+    replicas,
+  });
 }

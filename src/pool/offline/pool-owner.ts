@@ -5,6 +5,7 @@
  */
 import { access, constants, lstat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { autoClose } from '../../base/auto-close.js';
 import { asOperatingError, OperatingError, orElse } from '../../base/errors.js';
 import { otherOwner, prepareFile } from '../../base/owned-files.js';
 import { shellWordForMessage } from '../../base/printable.js';
@@ -40,7 +41,7 @@ export async function claimForOwner(directory: string, disks: readonly string[],
  * other files too.
  */
 async function deniedOn(directory: string): Promise<string | undefined> {
-  const disk = await openNativeDirectory(directory);
+  await using disk = autoClose(await openNativeDirectory(directory));
   try {
     const { files, others } = await listOwn(disk, DISK_LAYOUT);
     for (const path of [...others.filter((name) => name.startsWith('ostraka.')), ...files]) {
@@ -52,8 +53,6 @@ async function deniedOn(directory: string): Promise<string | undefined> {
   } catch (thrown) {
     const { code, path = '' } = asOperatingError(thrown);
     return code === 'EACCES' ? join(directory, path) : undefined;
-  } finally {
-    await disk.close();
   }
 }
 

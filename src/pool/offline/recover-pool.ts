@@ -18,6 +18,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { must } from '../../base/assert.js';
 import type { Clock } from '../../base/async/clock.js';
+import { autoClose } from '../../base/auto-close.js';
 import { createCipher } from '../../base/crypto/message-cipher.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
@@ -286,18 +287,14 @@ export class PoolRecovery {
   /** Calls `use` with all copies of index backups on the disks, newest first. */
   async #withBackups<T>(use: (copies: readonly BackupCopy[]) => Promise<T>): Promise<T> {
     this.#options.progress('Looking for the newest index backup on the disks…');
-    const diskSet = await this.#disks.open(await this.#disks.membership());
-    try {
-      const disks = diskSet
-        .members()
-        .map(({ disk }) => disk)
-        .filter((disk) => disk !== undefined);
-      return await use(
-        await backupCopies(disks, this.#environment.clock.now().seconds, createCipher('export', this.#environment)),
-      );
-    } finally {
-      await diskSet.close();
-    }
+    await using diskSet = autoClose(await this.#disks.open(await this.#disks.membership()));
+    const disks = diskSet
+      .members()
+      .map(({ disk }) => disk)
+      .filter((disk) => disk !== undefined);
+    return await use(
+      await backupCopies(disks, this.#environment.clock.now().seconds, createCipher('export', this.#environment)),
+    );
   }
 
   /**
@@ -460,37 +457,33 @@ export class PoolRecovery {
   async #replaceIndex(newVoters: boolean): Promise<Omit<RecoveryReport, 'setAside'>> {
     const { progress, source } = this.#options;
     const { clock } = this.#environment;
-    const pool = await this.#open();
-    try {
-      const { index, storage, diskSet, log: quorum } = pool;
-      if (!quorum.writable) {
-        throw new OperatingError('EROFS', `the pool is still read-only: ${quorum.readOnlyReason ?? ''}`);
-      }
-      // The source may be the oldest backup, which the next one replaces.
-      const reader = await this.#reader();
-      // The backup lets the operator undo the import.
-      if (source.kind === 'import' && !newVoters && !(await isRestoring(index))) await backUp(pool, clock);
-      const planned = must(this.#plan, 'it was planned').rows;
-      const rows = await restoreRows(
-        { index, clock, progress: (done) => progress('Restoring rows', { done, total: planned }) },
-        reader,
-      );
-      await (await this.#laterAccess(diskSet, reader.about))?.applyTo(index);
-      // No release serves the index before `finishRestore`.
-      await new OptionalFeatures(diskSet, this.#options.log).require(await readIndexFeatures(index));
-      const found = await relocate({
-        index,
-        storage,
-        diskSet,
-        clock,
-        progress: (done, total) => progress('Locating data', { done, total }),
-      });
-      const lostFiles = await findBlobPaths(index, clock, found.lostBlobs);
-      await finishRestore(index, quorum.epoch, await hasHadLoans(diskSet));
-      return { ...found, rows, lostFiles };
-    } finally {
-      await pool.close();
+    await using pool = autoClose(await this.#open());
+    const { index, storage, diskSet, log: quorum } = pool;
+    if (!quorum.writable) {
+      throw new OperatingError('EROFS', `the pool is still read-only: ${quorum.readOnlyReason ?? ''}`);
     }
+    // The source may be the oldest backup, which the next one replaces.
+    const reader = await this.#reader();
+    // The backup lets the operator undo the import.
+    if (source.kind === 'import' && !newVoters && !(await isRestoring(index))) await backUp(pool, clock);
+    const planned = must(this.#plan, 'it was planned').rows;
+    const rows = await restoreRows(
+      { index, clock, progress: (done) => progress('Restoring rows', { done, total: planned }) },
+      reader,
+    );
+    await (await this.#laterAccess(diskSet, reader.about))?.applyTo(index);
+    // No release serves the index before `finishRestore`.
+    await new OptionalFeatures(diskSet, this.#options.log).require(await readIndexFeatures(index));
+    const found = await relocate({
+      index,
+      storage,
+      diskSet,
+      clock,
+      progress: (done, total) => progress('Locating data', { done, total }),
+    });
+    const lostFiles = await findBlobPaths(index, clock, found.lostBlobs);
+    await finishRestore(index, quorum.epoch, await hasHadLoans(diskSet));
+    return { ...found, rows, lostFiles };
   }
 }
 
@@ -522,22 +515,20 @@ export async function discardUnknownData(options: Omit<RecoveryOptions, 'source'
     progress,
     environment = nativeEnvironment(folders, definition, log, { keys }),
   } = options;
-  const pool = await openPool({
-    environment,
-    definition,
-    readOnly: true,
-    log,
-    progress,
-    onInvalidate: () => undefined,
-  });
-  try {
-    // The newest backup may still be one from before the recovery, whose data is about to be freed. A full pool must
-    // get its space anyway.
-    if (pool.log.writable && pool.namespace.gate.undecided) {
-      await backUp(pool, environment.clock).catch((error: unknown) => log('warn', asOperatingError(error).message));
-    }
-    return await discardUnknown(pool.index);
-  } finally {
-    await pool.close();
+  await using pool = autoClose(
+    await openPool({
+      environment,
+      definition,
+      readOnly: true,
+      log,
+      progress,
+      onInvalidate: () => undefined,
+    }),
+  );
+  // The newest backup may still be one from before the recovery, whose data is about to be freed. A full pool must
+  // get its space anyway.
+  if (pool.log.writable && pool.namespace.gate.undecided) {
+    await backUp(pool, environment.clock).catch((error: unknown) => log('warn', asOperatingError(error).message));
   }
+  return await discardUnknown(pool.index);
 }

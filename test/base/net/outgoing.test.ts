@@ -119,12 +119,12 @@ for (const [name, ask] of Object.entries(CLIENTS)) {
   t.test(`${name}, at an IPv6 address`, { skip: lacksIPv6 }, async (t) => {
     const port = await listen(t, createSecureServer(system, serve), '::1');
     const strangerPort = await listen(t, createSecureServer(hashed, serve), '::1');
-    const proxyPort = await listen(t, asProxy(createSecureServer(system)), '::1');
+    const proxyPort = await listen(t, asProxy(createServer()), '::1');
     served = 0;
     await ask(`https://[::1]:${port}`);
     t.ok(served);
     await t.rejects(ask(`https://[::1]:${strangerPort}`), /does not match/);
-    env.HTTPS_PROXY = `https://${LOGIN}@[::1]:${proxyPort}`;
+    env.HTTPS_PROXY = `http://${LOGIN}@[::1]:${proxyPort}`;
     await t.resolves(ask(`https://${HOST}:${systemPort}`));
   });
 }

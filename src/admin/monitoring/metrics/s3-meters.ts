@@ -46,11 +46,7 @@ export class S3Meters {
     bytesIn,
     bytesOut,
   }: EndedRequest): void {
-    let meter = this.#meters.get(operation);
-    if (meter === undefined) {
-      meter = new OperationMeter();
-      this.#meters.set(operation, meter);
-    }
+    const meter = this.#meters.getOrInsertComputed(operation, () => new OperationMeter());
     meter.done(durationMs, status >= 500);
     this.#responses[statusClassOf(status)]++;
     this.#directBytes[method === 'GET' ? 'read' : 'write'] += directBytes;

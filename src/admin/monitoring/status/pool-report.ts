@@ -310,8 +310,7 @@ async function placesOf(
   pool: Pool,
   disks: readonly ExaminedDisk[],
 ): Promise<Pick<SurvivalEvidence, 'lost' | 'shared'>> {
-  const known = fileSystems.get(pool) ?? new Map<DiskNumber, string>();
-  fileSystems.set(pool, known);
+  const known = fileSystems.getOrInsert(pool, new Map());
   for (const { report, fileSystem } of disks) {
     if (fileSystem !== undefined) known.set(report.number, fileSystem);
   }

@@ -2,6 +2,7 @@
  * The options with which a command is told how to reach etcd, and the connection that they or a definition describe.
  */
 import { resolve } from 'node:path';
+import { autoClose } from '../../../base/auto-close.js';
 import { refuse } from '../../../base/errors.js';
 import { isLoopbackHost } from '../../../base/net/proxies.js';
 import { parseDuration } from '../../../base/values/duration.js';
@@ -192,10 +193,6 @@ export async function withEtcd<T>(
 ): Promise<T> {
   checkPoolName(name);
   const { connectEtcd } = await import('../../../cluster/etcd/connect.js');
-  const kv = await connectEtcd(etcd, name, {});
-  try {
-    return await use(kv);
-  } finally {
-    kv.close();
-  }
+  using kv = autoClose(await connectEtcd(etcd, name, {}));
+  return await use(kv);
 }

@@ -2,6 +2,7 @@
 import { createSocket } from 'node:dgram';
 import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
+import { autoClose } from '../../../base/auto-close.js';
 import { OperatingError, refuse } from '../../../base/errors.js';
 import { withoutBrackets } from '../../../base/net/proxies.js';
 import { parseDuration } from '../../../base/values/duration.js';
@@ -72,14 +73,10 @@ export function parsePeerListen(text: string): Address {
 /** Connecting a UDP socket sends nothing, and makes the kernel choose the source address. */
 async function sourceAddress({ hostname, port }: URL): Promise<string> {
   const { address, family } = await lookup(withoutBrackets(hostname));
-  const socket = createSocket(family === 6 ? 'udp6' : 'udp4');
-  try {
-    socket.connect(Number(port || 443), address);
-    await once(socket, 'connect');
-    return socket.address().address;
-  } finally {
-    socket.close();
-  }
+  using socket = autoClose(createSocket(family === 6 ? 'udp6' : 'udp4'));
+  socket.connect(Number(port || 443), address);
+  await once(socket, 'connect');
+  return socket.address().address;
 }
 
 /**

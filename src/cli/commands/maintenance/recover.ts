@@ -3,6 +3,7 @@
  * its etcd.
  */
 import { join, resolve } from 'node:path';
+import { autoClose } from '../../../base/auto-close.js';
 import { refuseMountedPool } from '../../../admin/client/pool-status.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { descriptorLimit, learnDescriptorLimit } from '../../../base/async/descriptors.js';
@@ -417,46 +418,44 @@ async function recoverWithoutEtcd(
   const disks = parseStoreDisks(disk, []).map(({ address }) => address);
   await withEtcd(target, async (kv) => {
     await refuseRunning(target);
-    const lock = await takeLocalLock(folders, name, 'node').catch((thrown: unknown) => {
-      if (!(thrown instanceof OperatingError) || thrown.code !== 'EBUSY') throw thrown;
-      throw new OperatingError('EBUSY', "this machine's node is running", {
-        hint: `Run "ostraka stop ${name}" on every node first.`,
-      });
+    await using _lock = autoClose(
+      await takeLocalLock(folders, name, 'node').catch((thrown: unknown) => {
+        if (!(thrown instanceof OperatingError) || thrown.code !== 'EBUSY') throw thrown;
+        throw new OperatingError('EBUSY', "this machine's node is running", {
+          hint: `Run "ostraka stop ${name}" on every node first.`,
+        });
+      }),
+    );
+    const plans = await planClusterRecovery({
+      folders,
+      name,
+      kv,
+      disks,
+      checkStores: force ? undefined : (found) => checkClusterIsLost(kv, found),
+      log: () => undefined,
+      progress: stepPrinter(output),
+      unlock: async (definition, lists) => {
+        if (definition.encryption !== undefined) {
+          const { keys } = await unlockSlots(context, definition, lists);
+          return keys;
+        }
+        if (context.keyFile !== undefined) {
+          refuse('EINVAL', `a key was given, but cluster "${name}" is not encrypted`);
+        }
+        return undefined;
+      },
     });
-    try {
-      const plans = await planClusterRecovery({
-        folders,
-        name,
-        kv,
-        disks,
-        checkStores: force ? undefined : (found) => checkClusterIsLost(kv, found),
-        log: () => undefined,
-        progress: stepPrinter(output),
-        unlock: async (definition, lists) => {
-          if (definition.encryption !== undefined) {
-            const { keys } = await unlockSlots(context, definition, lists);
-            return keys;
-          }
-          if (context.keyFile !== undefined) {
-            refuse('EINVAL', `a key was given, but cluster "${name}" is not encrypted`);
-          }
-          return undefined;
-        },
-      });
-      printClusterPlan(output, plans);
-      if (!yes) {
-        output.result(clusterDocument(name, plans, undefined));
-        throw needsConfirmation('This is only the plan.');
-      }
-      const recovered = await audited(context, name, 'recover', { etcd: target.etcd.endpoints }, async (started) => {
-        await started();
-        return recoverCluster(plans);
-      });
-      await printClusterReport(context, name, plans, recovered);
-      output.result(clusterDocument(name, plans, recovered));
-    } finally {
-      await lock.close();
+    printClusterPlan(output, plans);
+    if (!yes) {
+      output.result(clusterDocument(name, plans, undefined));
+      throw needsConfirmation('This is only the plan.');
     }
+    const recovered = await audited(context, name, 'recover', { etcd: target.etcd.endpoints }, async (started) => {
+      await started();
+      return recoverCluster(plans);
+    });
+    await printClusterReport(context, name, plans, recovered);
+    output.result(clusterDocument(name, plans, recovered));
   });
 }
 
@@ -565,9 +564,7 @@ async function printClusterReport(
   }
   output.line(`Run "ostraka cluster join ${name}" again on every node. A host that runs does so by itself.`);
   output.warning('the other S3 settings, such as the region, have their defaults. Set them with "ostraka s3 enable".');
-  output.warning(
-    'the cluster has no alert receivers. Repeat "ostraka alert add" and "ostraka snapshot schedule".',
-  );
+  output.warning('the cluster has no alert receivers. Repeat "ostraka alert add" and "ostraka snapshot schedule".');
 }
 
 function clusterDocument(

@@ -177,7 +177,7 @@ async function copyOut(
     if (found !== undefined) throw taken;
     return path;
   }
-  const target = await open(path, 'wx', 0o600).catch((thrown: unknown) => {
+  await using target = await open(path, 'wx', 0o600).catch((thrown: unknown) => {
     const error = asOperatingError(thrown, { path });
     throw error.code === 'EEXIST' ? taken : error;
   });
@@ -188,8 +188,6 @@ async function copyOut(
   } catch (error) {
     await unlink(path).catch(ignoreInCleanup);
     throw asOperatingError(error, { path });
-  } finally {
-    await target.close();
   }
 }
 

@@ -9,8 +9,7 @@ export class InodeQueues {
   readonly #users = new UseCounts<Ino>();
 
   async run<T>(ino: Ino, work: () => Promise<T>): Promise<T> {
-    const mutex = this.#mutexes.get(ino) ?? new Mutex();
-    this.#mutexes.set(ino, mutex);
+    const mutex = this.#mutexes.getOrInsertComputed(ino, () => new Mutex());
     const endUse = this.#users.use(ino);
     try {
       return await mutex.enqueue(work);

@@ -83,8 +83,7 @@ export class MountLease {
   }
 
   #track(limitMs: number): () => void {
-    let resolve = (): void => undefined;
-    const ended = new Promise<void>((done) => (resolve = done));
+    const { promise: ended, resolve } = Promise.withResolvers<void>();
     const end = (): void => {
       cancel();
       this.#recalls.delete(ended);

@@ -95,8 +95,7 @@ export class LockTable {
   }
 
   #of(mount: MountId): MountLocks {
-    const own = this.#mounts.get(mount) ?? new MountLocks();
-    this.#mounts.set(mount, own);
+    const own = this.#mounts.getOrInsertComputed(mount, () => new MountLocks());
     return own;
   }
 

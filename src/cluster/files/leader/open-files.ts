@@ -56,8 +56,7 @@ export class SessionFiles {
   /** Returns the room that the mount has for a file, which all its handles share. */
   grant(remoteFiles: RemoteFiles, chosen: OpenHandle): RoomGrant {
     const [ino, handle] = this.file(chosen);
-    const grant = this.#grants.get(ino) ?? remoteFiles.newGrant(ino, handle);
-    this.#grants.set(ino, grant);
+    const grant = this.#grants.getOrInsertComputed(ino, () => remoteFiles.newGrant(ino, handle));
     return grant;
   }
 

@@ -92,8 +92,7 @@ export class WriteJournal {
   }
 
   #append({ folder, cipher }: JournalPlace, name: string, id: string, { data, ...described }: FileWrite): void {
-    const descriptor = this.#open.get(id) ?? openSync(join(folder, name), 'ax', 0o600);
-    this.#open.set(id, descriptor);
+    const descriptor = this.#open.getOrInsertComputed(id, () => openSync(join(folder, name), 'ax', 0o600));
     const parts = [serialize(described), data].map((part) => cipher?.seal(part, Buffer.from(name)) ?? part);
     const lengths = Buffer.allocUnsafe(LENGTHS_BYTES);
     for (const [at, { length }] of parts.entries()) lengths.writeUInt32LE(length, 4 * at);

@@ -1,4 +1,5 @@
 /** Starts, asks and stops the two daemons of a host: its store, which is an ordinary pool, and its node. */
+import { autoClose } from '../../../base/auto-close.js';
 import { allAnswers } from '../../../admin/client/all-partitions.js';
 import { waitForExit } from '../../../admin/client/pool-status.js';
 import type { StatusReport } from '../../../admin/monitoring/api/status-report.js';
@@ -79,15 +80,13 @@ export async function startPool(host: Host, pool: string, unlock?: () => Promise
 }
 
 export async function stopPool(host: Host, pool: string): Promise<void> {
-  const client = await reach(host, pool);
+  using client = autoClose(await reach(host, pool));
   try {
     const answer = await client?.request({ verb: 'stop', lazy: false });
     if (answer !== undefined) await waitForExit(answer.pid);
   } catch (thrown) {
     // A daemon that closes the connection is stopping already.
     if (!isErrno(thrown, 'ECONNRESET')) throw thrown;
-  } finally {
-    client?.close();
   }
 }
 

@@ -45,16 +45,12 @@ export async function startProcess(host: Host, kind: Kind, command: readonly str
 
   // etcd refuses a variable that sets the same as one of its options.
   const inherited = Object.entries(daemonEnvironment()).filter(([name]) => !/^(ETCD_|JOURNAL_STREAM$)/.test(name));
-  const log = await openToAppend(hostLogPath(host, kind));
-  try {
-    const env = { ...Object.fromEntries(inherited), ...variables };
-    const child = spawn(program, words, { detached: true, stdio: ['ignore', log.fd, log.fd], env });
-    child.unref();
-    await once(child, 'spawn');
-    if (kind === 'etcd') await writeFile(pidFile(host, kind), `${child.pid}\n`);
-  } finally {
-    await log.close();
-  }
+  await using log = await openToAppend(hostLogPath(host, kind));
+  const env = { ...Object.fromEntries(inherited), ...variables };
+  const child = spawn(program, words, { detached: true, stdio: ['ignore', log.fd, log.fd], env });
+  child.unref();
+  await once(child, 'spawn');
+  if (kind === 'etcd') await writeFile(pidFile(host, kind), `${child.pid}\n`);
 }
 
 /**

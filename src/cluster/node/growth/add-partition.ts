@@ -8,6 +8,7 @@
  * marked has no data.
  */
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
+import { autoClose } from '../../../base/auto-close.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { newUuid } from '../../../base/data/ids.js';
 import { refuse } from '../../../base/errors.js';
@@ -168,25 +169,21 @@ export async function addPartition(options: AddedPartition): Promise<string[]> {
   const { kv, partition } = options;
   const { config } = await readRegistry(kv);
   const { leaseSeconds } = config;
-  const session = await NodeSession.begin(kv, systemClock, COMMAND_AS_LEADER, leaseSeconds);
-  try {
-    const limitMs = 1000 * leaseSeconds + LEASE_MARGIN_MS;
-    for (let waitedMs = 0; waitedMs < limitMs; waitedMs += POLL_MS) {
-      checkCluster(await readRegistry(kv), partition);
-      const revision = await session.campaign(partition);
-      if (revision === undefined) {
-        await systemClock.sleep(POLL_MS);
-        continue;
-      }
-
-      const won = { kv, partition, revision, clock: systemClock };
-      const inFirstEtcd = fencedLeadership(won);
-      await chooseEtcd(options, inFirstEtcd).finally(() => inFirstEtcd.close());
-      const leadership = await openLeadership(won);
-      return await create(options, leadership).finally(() => leadership.close());
+  await using session = autoClose(await NodeSession.begin(kv, systemClock, COMMAND_AS_LEADER, leaseSeconds));
+  const limitMs = 1000 * leaseSeconds + LEASE_MARGIN_MS;
+  for (let waitedMs = 0; waitedMs < limitMs; waitedMs += POLL_MS) {
+    checkCluster(await readRegistry(kv), partition);
+    const revision = await session.campaign(partition);
+    if (revision === undefined) {
+      await systemClock.sleep(POLL_MS);
+      continue;
     }
-    return refuse('EBUSY', 'another command is adding a partition');
-  } finally {
-    await session.close();
+
+    const won = { kv, partition, revision, clock: systemClock };
+    const inFirstEtcd = fencedLeadership(won);
+    await chooseEtcd(options, inFirstEtcd).finally(() => inFirstEtcd.close());
+    const leadership = await openLeadership(won);
+    return await create(options, leadership).finally(() => leadership.close());
   }
+  return refuse('EBUSY', 'another command is adding a partition');
 }

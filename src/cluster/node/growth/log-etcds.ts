@@ -1,5 +1,6 @@
 /** What `ostraka cluster etcd` does. It also works on a first etcd that has lost the cluster, to prepare a recovery. */
 import { must } from '../../../base/assert.js';
+import { autoClose } from '../../../base/auto-close.js';
 import { refuse } from '../../../base/errors.js';
 import { textPrefixEnd, type KeyValueStore } from '../../api/key-value.js';
 import { CONFIG_KEY, FENCES_PREFIX } from '../../api/keys.js';
@@ -28,50 +29,46 @@ function unguarded(kv: KeyValueStore): PartitionLeadership['transact'] {
 export async function setLogEtcd(kv: KeyValueStore, { name, endpoints, lost }: WantedEtcd): Promise<string[]> {
   const registry = await findRegistry(kv);
   const published = registry?.config.partitions ?? 0;
-  const client = must(kv.logEtcds, 'the etcd client belongs to a cluster').connect(endpoints);
-  try {
-    const { values } = await client.transact(
-      [],
-      [{ get: CONFIG_KEY }, { get: FENCES_PREFIX, end: textPrefixEnd(FENCES_PREFIX) }],
-    );
-    const [configs = [], fences = []] = values;
-    const held = fences.map(({ key }) => Number(key.slice(FENCES_PREFIX.length)));
-    const isFirstEtcd = configs.length > 0 && held.length === 0;
-    if (isFirstEtcd && !lost) {
-      refuse('EINVAL', 'these members belong to the first etcd of a cluster of this name');
+  using client = autoClose(must(kv.logEtcds, 'the etcd client belongs to a cluster').connect(endpoints));
+  const { values } = await client.transact(
+    [],
+    [{ get: CONFIG_KEY }, { get: FENCES_PREFIX, end: textPrefixEnd(FENCES_PREFIX) }],
+  );
+  const [configs = [], fences = []] = values;
+  const held = fences.map(({ key }) => Number(key.slice(FENCES_PREFIX.length)));
+  const isFirstEtcd = configs.length > 0 && held.length === 0;
+  if (isFirstEtcd && !lost) {
+    refuse('EINVAL', 'these members belong to the first etcd of a cluster of this name');
+  }
+
+  const warnings = await tryEtcd(client);
+  await changeLogEtcds(unguarded(kv), (records) => {
+    const known = records.find((each) => each.name === name);
+    if (known === undefined && records.length >= LOG_ETCDS_MAX) {
+      refuse('ENOSPC', `a cluster has at most ${LOG_ETCDS_MAX} further etcds`);
     }
 
-    const warnings = await tryEtcd(client);
-    await changeLogEtcds(unguarded(kv), (records) => {
-      const known = records.find((each) => each.name === name);
-      if (known === undefined && records.length >= LOG_ETCDS_MAX) {
-        refuse('ENOSPC', `a cluster has at most ${LOG_ETCDS_MAX} further etcds`);
-      }
+    const lacking = known?.partitions.find((each) => each < published && !held.includes(each));
+    if (lacking !== undefined && !lost) {
+      refuse(
+        'EINVAL',
+        `these members lack the log of partition ${lacking}`,
+        `If etcd "${name}" is lost for good, add --lost.`,
+      );
+    }
 
-      const lacking = known?.partitions.find((each) => each < published && !held.includes(each));
-      if (lacking !== undefined && !lost) {
-        refuse(
-          'EINVAL',
-          `these members lack the log of partition ${lacking}`,
-          `If etcd "${name}" is lost for good, add --lost.`,
-        );
-      }
-
-      // A recovery can use the logs of partitions that the first etcd has forgotten.
-      const forgotten = held.filter((each) => each >= published && findLogEtcd(records, each) === undefined);
-      const record = {
-        ...known,
-        name,
-        endpoints: [...endpoints],
-        partitions: [...(known?.partitions ?? []), ...forgotten],
-      };
-      if (known === undefined) return [...records, record];
-      return records.map((each) => (each === known ? record : each));
-    });
-    return warnings;
-  } finally {
-    client.close();
-  }
+    // A recovery can use the logs of partitions that the first etcd has forgotten.
+    const forgotten = held.filter((each) => each >= published && findLogEtcd(records, each) === undefined);
+    const record = {
+      ...known,
+      name,
+      endpoints: [...endpoints],
+      partitions: [...(known?.partitions ?? []), ...forgotten],
+    };
+    if (known === undefined) return [...records, record];
+    return records.map((each) => (each === known ? record : each));
+  });
+  return warnings;
 }
 
 /**

@@ -3,6 +3,7 @@
  * was rolled back.
  */
 import { systemClock } from '../../../base/async/clock.js';
+import { autoClose } from '../../../base/auto-close.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import { catchUp } from '../../log/catch-up.js';
 import type { ConnectStore } from '../../log/checkpoint-objects.js';
@@ -183,28 +184,20 @@ async function newerReplica(
 ): Promise<Pick<IndexSource, 'kind' | 'point'> | undefined> {
   const { definition } = options.found;
   const rank = rankingFor(log);
-  const lock = await takeLocalLock(options.folders, definition.name, 'replica');
-  try {
-    const replica = await openPartitionReplica({ ...options, definition }, () => undefined);
-    try {
-      await advanceReplica(options, replica, baseline, log);
-      const rivals = [baseline, replica.point ?? originLogPoint];
-      const isLogAhead = log !== undefined && rivals.every((other) => rank(log.head, other) > 0);
-      const hasAppliedLog = isLogAhead && (await applyLog(options, replica, damaged));
-      const kind = hasAppliedLog ? 'etcd' : 'replica';
+  await using _lock = autoClose(await takeLocalLock(options.folders, definition.name, 'replica'));
+  await using replica = autoClose(await openPartitionReplica({ ...options, definition }, () => undefined));
+  await advanceReplica(options, replica, baseline, log);
+  const rivals = [baseline, replica.point ?? originLogPoint];
+  const isLogAhead = log !== undefined && rivals.every((other) => rank(log.head, other) > 0);
+  const hasAppliedLog = isLogAhead && (await applyLog(options, replica, damaged));
+  const kind = hasAppliedLog ? 'etcd' : 'replica';
 
-      const { point } = replica;
-      if (point === undefined || point.epoch === 0 || rank(point, baseline) <= 0) return undefined;
-      const damage = await replica.verify(() => Promise.resolve());
-      if (damage === undefined) return { kind, point };
-      damaged.push(`this machine's replica is damaged: ${damage}`);
-      return undefined;
-    } finally {
-      await replica.close();
-    }
-  } finally {
-    await lock.close();
-  }
+  const { point } = replica;
+  if (point === undefined || point.epoch === 0 || rank(point, baseline) <= 0) return undefined;
+  const damage = await replica.verify(() => Promise.resolve());
+  if (damage === undefined) return { kind, point };
+  damaged.push(`this machine's replica is damaged: ${damage}`);
+  return undefined;
 }
 
 /**

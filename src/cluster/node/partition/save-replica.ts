@@ -4,6 +4,7 @@
  * machine.
  */
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
+import { autoClose } from '../../../base/auto-close.js';
 import { OperatingError } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { runName } from '../../log/checkpoint-objects.js';
@@ -33,66 +34,62 @@ export async function saveReplica(
   givenUp?: readonly string[],
 ): Promise<void> {
   const { definition, kv, keys, log, connect = connectS3 } = options;
-  const replica = await openPartitionReplica(options, () => undefined);
-  try {
-    const { point } = replica;
-    if (point === undefined || point.epoch === 0) return;
+  await using replica = autoClose(await openPartitionReplica(options, () => undefined));
+  const { point } = replica;
+  if (point === undefined || point.epoch === 0) return;
 
-    const addresses = dataPlaces(definition.members);
-    const { runs, membership, place, missingAddresses } = await surveyPartition(connect, addresses);
-    const source = { kv, partition: place.partition, poolId: definition.poolId };
-    const logState = givenUp === undefined ? await readLog(source).catch(ignoreAsUnknown) : undefined;
-    const needed = storesNeeded(membership, givenUp ?? logState?.head.missingStores);
+  const addresses = dataPlaces(definition.members);
+  const { runs, membership, place, missingAddresses } = await surveyPartition(connect, addresses);
+  const source = { kv, partition: place.partition, poolId: definition.poolId };
+  const logState = givenUp === undefined ? await readLog(source).catch(ignoreAsUnknown) : undefined;
+  const needed = storesNeeded(membership, givenUp ?? logState?.head.missingStores);
 
-    // A checkpoint of a later epoch may belong to a history that began after the rollback.
-    const covering = findRunChains(runs).filter(
-      (chain) => chain.point.epoch === point.epoch && chain.point.position >= point.position,
+  // A checkpoint of a later epoch may belong to a history that began after the rollback.
+  const covering = findRunChains(runs).filter(
+    (chain) => chain.point.epoch === point.epoch && chain.point.position >= point.position,
+  );
+  const hasCoveringChain = (address: string): boolean =>
+    covering.some((chain) => chain.runs.every(({ stores }) => stores.includes(address)));
+  const holders = new Set(dataPlaces(membership.members).filter(hasCoveringChain));
+  if (holders.size >= needed) return;
+
+  const damage = await replica.verify(() => Promise.resolve());
+  if (damage !== undefined) return log('warn', `the replica is damaged, and is not saved: ${damage}`);
+
+  const usable = membership.members.filter(({ role, state }) => role === 'data' && state !== 'failed');
+  const candidates = acrossZones(usable)
+    .map(({ directory }) => directory)
+    .filter((address) => !holders.has(address));
+  const present = candidates.filter((address) => !missingAddresses.includes(address));
+  const missing = candidates.filter((address) => missingAddresses.includes(address));
+  const stores = [...present, ...missing];
+
+  let failure = new OperatingError('ENXIO', 'the partition has no store');
+  const view = replica.view();
+  const written = await writeCheckpointRun({
+    membership,
+    connect,
+    signal,
+    poolId: definition.poolId,
+    clock: systemClock,
+    ciphers: createPartitionCiphers(keys),
+    content: fullContent(view, systemClock),
+    name: runName(point.epoch, SERIALS.first + systemRandom.below(SERIALS.count)),
+    // Any m of these may be missing now.
+    stores: stores.slice(0, 2 * membership.m + 1 - holders.size),
+    failed: (_, error) => (failure = error),
+  }).finally(() => view.close());
+
+  const copies = holders.size + written.stores.length;
+  if (copies < needed) {
+    throw new OperatingError(
+      failure.code,
+      `the replica must be in ${plural(needed, 'store')}, and is in ${copies}: ${failure.message}`,
     );
-    const hasCoveringChain = (address: string): boolean =>
-      covering.some((chain) => chain.runs.every(({ stores }) => stores.includes(address)));
-    const holders = new Set(dataPlaces(membership.members).filter(hasCoveringChain));
-    if (holders.size >= needed) return;
-
-    const damage = await replica.verify(() => Promise.resolve());
-    if (damage !== undefined) return log('warn', `the replica is damaged, and is not saved: ${damage}`);
-
-    const usable = membership.members.filter(({ role, state }) => role === 'data' && state !== 'failed');
-    const candidates = acrossZones(usable)
-      .map(({ directory }) => directory)
-      .filter((address) => !holders.has(address));
-    const present = candidates.filter((address) => !missingAddresses.includes(address));
-    const missing = candidates.filter((address) => missingAddresses.includes(address));
-    const stores = [...present, ...missing];
-
-    let failure = new OperatingError('ENXIO', 'the partition has no store');
-    const view = replica.view();
-    const written = await writeCheckpointRun({
-      membership,
-      connect,
-      signal,
-      poolId: definition.poolId,
-      clock: systemClock,
-      ciphers: createPartitionCiphers(keys),
-      content: fullContent(view, systemClock),
-      name: runName(point.epoch, SERIALS.first + systemRandom.below(SERIALS.count)),
-      // Any m of these may be missing now.
-      stores: stores.slice(0, 2 * membership.m + 1 - holders.size),
-      failed: (_, error) => (failure = error),
-    }).finally(() => view.close());
-
-    const copies = holders.size + written.stores.length;
-    if (copies < needed) {
-      throw new OperatingError(
-        failure.code,
-        `the replica must be in ${plural(needed, 'store')}, and is in ${copies}: ${failure.message}`,
-      );
-    }
-    log(
-      'info',
-      `saved this node's replica of pool ${definition.name}, at entry ${formatLogPoint(point)}, ` +
-        `as checkpoint ${written.name}`,
-    );
-  } finally {
-    await replica.close();
   }
+  log(
+    'info',
+    `saved this node's replica of pool ${definition.name}, at entry ${formatLogPoint(point)}, ` +
+      `as checkpoint ${written.name}`,
+  );
 }

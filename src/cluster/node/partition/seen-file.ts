@@ -61,16 +61,12 @@ export class SeenFile implements SeenLogPoint {
   }
 
   async #writeWhileRaised(): Promise<void> {
-    const file = await open(this.path, constants.O_WRONLY | constants.O_CREAT, 0o600);
-    try {
-      while (this.#point !== this.#written) {
-        const point = this.#point;
-        await file.write(JSON.stringify(point).padEnd(FILE_BYTES), 0);
-        this.#written = point;
-        if (this.#point === point) await resultWithin(OPEN_MS, this.#raised.wait());
-      }
-    } finally {
-      await file.close();
+    await using file = await open(this.path, constants.O_WRONLY | constants.O_CREAT, 0o600);
+    while (this.#point !== this.#written) {
+      const point = this.#point;
+      await file.write(JSON.stringify(point).padEnd(FILE_BYTES), 0);
+      this.#written = point;
+      if (this.#point === point) await resultWithin(OPEN_MS, this.#raised.wait());
     }
   }
 

@@ -1,6 +1,7 @@
 /**
  * Checks the addresses of destinations, and connects to them. The code of each kind is loaded when it is first used.
  */
+import { autoClose } from '../../../base/auto-close.js';
 import { asOperatingError, crashOnBug, refuse } from '../../../base/errors.js';
 import { isDirectoryAddress, isRelativePath, normaliseDirectory } from '../../../data/disk/object/directory-address.js';
 import { normaliseStoreAddress, storesOverlap } from '../../../data/disk/s3/address.js';
@@ -115,10 +116,6 @@ async function connected<T>(
   options: DestinationOptions,
   use: (destination: BackupDestination) => Promise<T>,
 ): Promise<T> {
-  const destination = await openDestination(access, options);
-  try {
-    return await use(destination);
-  } finally {
-    await destination.close();
-  }
+  await using destination = autoClose(await openDestination(access, options));
+  return await use(destination);
 }

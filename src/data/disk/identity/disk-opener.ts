@@ -2,6 +2,7 @@
  * The interface for opening directories and disks. ../open-disk-set.ts implements it for real directories, and
  * test/support/simulated/opener.ts for simulated ones, so that `init`, `import` and the disk set run unchanged on both.
  */
+import { autoClose } from '../../../base/auto-close.js';
 import type { Uuid } from '../../../base/data/ids.js';
 import type { Disk } from '../device/disk.js';
 import { DISK_INSPECTIONS_MAX } from '../limits.js';
@@ -39,12 +40,8 @@ export async function withDirectory<T>(
   path: string,
   use: (directory: OpenDirectory) => Promise<T>,
 ): Promise<T> {
-  const directory = await opener.openDirectory(path);
-  try {
-    return await use(directory);
-  } finally {
-    await directory.close();
-  }
+  await using directory = autoClose(await opener.openDirectory(path));
+  return await use(directory);
 }
 
 /** Runs `action` for each item with bounded concurrency, and returns the results in order. */

@@ -6,6 +6,7 @@
  * A directory without the file is an absent disk (ENOENT). It is never initialised automatically.
  */
 import { assert } from '../../../base/assert.js';
+import { autoClose } from '../../../base/auto-close.js';
 import type { KeySlotList } from '../../../base/crypto/key-slot-format.js';
 import { allSettled, OperatingError } from '../../../base/errors.js';
 import type { Disk, DiskFile } from '../device/disk.js';
@@ -107,12 +108,8 @@ export async function readSuperblock(directory: ReadableDirectory): Promise<Supe
 }
 
 async function readFound(directory: ReadableDirectory): Promise<Found> {
-  const file = await openSuperblock(directory);
-  try {
-    return await readCurrent(file, directory.directory);
-  } finally {
-    await file.close();
-  }
+  await using file = autoClose(await openSuperblock(directory));
+  return await readCurrent(file, directory.directory);
 }
 
 async function openSuperblock(directory: ReadableDirectory): Promise<DiskFile> {

@@ -153,8 +153,7 @@ export class DirectoryListing {
 
   #names(folder: string): Promise<string[]> {
     if (!this.#cache.has(folder) && this.#cachedNames >= CACHED_NAMES_MAX) this.#forget();
-    const names = this.#cache.get(folder) ?? this.#read(folder);
-    this.#cache.set(folder, names);
+    const names = this.#cache.getOrInsertComputed(folder, () => this.#read(folder));
     return names;
   }
 

@@ -79,9 +79,8 @@ function makeZones(candidates: readonly ShardTarget[], limit: number, taken: rea
     const key = zoneKey(candidate);
     const left = limit - (used.get(key) ?? 0);
     if (left <= 0) continue;
-    const zone = zones.get(key) ?? { limit: left, members: [] };
+    const zone = zones.getOrInsertComputed(key, () => ({ limit: left, members: [] }));
     zone.members.push({ candidate, share: 0 });
-    zones.set(key, zone);
   }
   return [...zones.values()];
 }

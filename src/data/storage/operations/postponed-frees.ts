@@ -21,9 +21,8 @@ export class PostponedFrees {
 
   add({ disk, blob, shard, segment, offset, bytes }: FoundRecord): void {
     if (this.#count >= POSTPONED_FREES_MAX) return;
-    const numbers = this.#byDisk.get(disk) ?? [];
+    const numbers = this.#byDisk.getOrInsert(disk, []);
     numbers.push(blob, shard, segment, offset, bytes);
-    this.#byDisk.set(disk, numbers);
     this.#count++;
   }
 

@@ -34,7 +34,7 @@ export class CodeTally {
   /** @param bad the shards that are missing or damaged */
   add({ storageClass = 0, k, m, shards }: Location, bad: readonly number[] = [], isBorrowed = false): CodeContent {
     const name = `${storageClass} ${k}+${m} ${bad.length} ${isBorrowed}`;
-    const code = this.#codes.get(name) ?? {
+    const code = this.#codes.getOrInsertComputed(name, () => ({
       storageClass,
       m,
       lacking: bad.length,
@@ -42,8 +42,7 @@ export class CodeTally {
       bytes: 0,
       disks: new Set(),
       zoneShards: 1,
-    };
-    this.#codes.set(name, code);
+    }));
     let inZones: Map<string, number> | undefined;
     for (const [shard, { disk }] of shards.entries()) {
       if (disk === NO_DISK || bad.includes(shard)) continue;

@@ -1,5 +1,6 @@
 /** What the parts of one rollback share: the three states of the tree, the transactions, the counts and the reports. */
 import type { Clock, Time } from '../../../base/async/clock.js';
+import { autoClose } from '../../../base/auto-close.js';
 import { asOperatingError, refuse } from '../../../base/errors.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { sameTime } from '../../namespace/api/file-times.js';
@@ -155,12 +156,8 @@ export class RollbackRun extends RestoreRun {
 
   /** Lets `use` read the table of changes as it is now. */
   async withChanges<T>(use: (source: ChangeSource) => Promise<T>): Promise<T> {
-    const view = this.dependencies.metadataStore.index.view();
-    try {
-      this.checkLive();
-      return await use({ view, clock: this.dependencies.clock, snapshot: this.snapshot, pause: () => this.pause() });
-    } finally {
-      view.close();
-    }
+    using view = autoClose(this.dependencies.metadataStore.index.view());
+    this.checkLive();
+    return await use({ view, clock: this.dependencies.clock, snapshot: this.snapshot, pause: () => this.pause() });
   }
 }

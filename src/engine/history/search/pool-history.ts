@@ -1,5 +1,6 @@
 /** Answers questions about a path in all states of the tree, each from one view of the index. */
 import type { Clock } from '../../../base/async/clock.js';
+import { autoClose } from '../../../base/auto-close.js';
 import { refuse } from '../../../base/errors.js';
 import { S_IFDIR } from '../../namespace/api/modes.js';
 import type {
@@ -44,19 +45,15 @@ export async function withHistory<T>(
 ): Promise<T> {
   for (const name of path) checkFileName(name);
   const { snapshots, counters } = metadataStore;
-  const view = metadataStore.index.view();
-  try {
-    const timeline = new Timeline(view, snapshots.live);
-    const totals = { usedBytes: counters.usedBytes, savedBytes: snapshots.totals.savedBytes };
-    const onStep = async (names: number): Promise<void> => {
-      if (stopped()) refuse('ECANCELED', 'the pool is closing');
-      await onExamined?.(names);
-    };
-    const tree = await TreeHistory.open(timeline, { clock, hidesExcluded, onExamined: onStep });
-    return await use(tree, totals);
-  } finally {
-    view.close();
-  }
+  using view = autoClose(metadataStore.index.view());
+  const timeline = new Timeline(view, snapshots.live);
+  const totals = { usedBytes: counters.usedBytes, savedBytes: snapshots.totals.savedBytes };
+  const onStep = async (names: number): Promise<void> => {
+    if (stopped()) refuse('ECANCELED', 'the pool is closing');
+    await onExamined?.(names);
+  };
+  const tree = await TreeHistory.open(timeline, { clock, hidesExcluded, onExamined: onStep });
+  return await use(tree, totals);
 }
 
 interface PoolHistoryDependencies extends HistoryDependencies, UnreadableFilesDependencies {

@@ -51,9 +51,8 @@ export class FreedSpace {
     if (usage?.state === 'plain') {
       this.#bytes += Math.round((unneededBytes * usage.storedBytes) / usage.contentBytes);
     } else if (unneededBytes === bytes && this.#droppedCount < FREED_EXTENTS_MAX) {
-      const ranges = this.#dropped.get(blob) ?? [];
+      const ranges = this.#dropped.getOrInsert(blob, []);
       ranges.push({ blobOffset, bytes, weight: 1 });
-      this.#dropped.set(blob, ranges);
       this.#droppedCount++;
     }
   }

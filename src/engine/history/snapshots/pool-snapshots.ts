@@ -4,6 +4,7 @@
 import { Buffer } from 'node:buffer';
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import type { Clock } from '../../../base/async/clock.js';
+import { autoClose } from '../../../base/auto-close.js';
 import { OperatingError, refuse } from '../../../base/errors.js';
 import { CHANGE_STEP_ROWS, NAME_BYTES_MAX } from '../../../base/limits.js';
 import type { Supervisor } from '../../../base/tasks/supervisor.js';
@@ -366,12 +367,8 @@ export class PoolSnapshots implements api.SnapshotStore {
       refuse('EINVAL', `the snapshot "${to.name}" is older than "${from.name}"; name the older one first`);
     }
     for (const snapshot of [from, to ?? from]) checkLive(metadataStore, snapshot);
-    const view = metadataStore.index.view();
-    try {
-      yield* differences(view, clock, from, to ?? PRESENT);
-    } finally {
-      view.close();
-    }
+    using view = autoClose(metadataStore.index.view());
+    yield* differences(view, clock, from, to ?? PRESENT);
   }
 
   restore(

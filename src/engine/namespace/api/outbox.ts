@@ -114,11 +114,10 @@ function parse<Schema extends v.GenericSchema>(schema: Schema, json = '[]'): v.I
 }
 
 export function readOutboxRules(bucket: BucketRow): OutboxRules {
-  const rules = parsedRules.get(bucket.settings) ?? {
+  const rules = parsedRules.getOrInsertComputed(bucket.settings, () => ({
     notification: parse(notificationRuleSchema, bucket.settings.get(NOTIFICATION_SETTING)),
     replication: parse(replicationRuleSchema, bucket.settings.get(REPLICATION_SETTING)),
-  };
-  parsedRules.set(bucket.settings, rules);
+  }));
   return rules;
 }
 

@@ -343,9 +343,9 @@ export class PoolSpace {
   }
 
   #gainBy(reclaimer: Reclaimer): Promise<boolean> {
-    const gaining =
-      this.#reclaiming.get(reclaimer) ?? this.#measureGain(reclaimer).finally(() => this.#reclaiming.delete(reclaimer));
-    this.#reclaiming.set(reclaimer, gaining);
+    const gaining = this.#reclaiming.getOrInsertComputed(reclaimer, () =>
+      this.#measureGain(reclaimer).finally(() => this.#reclaiming.delete(reclaimer)),
+    );
     return gaining;
   }
 

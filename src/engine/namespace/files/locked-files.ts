@@ -149,8 +149,8 @@ export class LockedFiles {
     const earlier = this.#locking.get(active);
     if (earlier !== undefined) return earlier.then(() => this.whileLocking(ino, locked, flush, commit));
     const row = locked(active.row);
-    let ended = (): void => undefined;
-    this.#locking.set(active, new Promise<void>((resolve) => (ended = resolve)));
+    const { promise: ending, resolve: ended } = Promise.withResolvers<void>();
+    this.#locking.set(active, ending);
     active.holds++;
     active.lockToCome = { row, isFlushed: false };
     try {

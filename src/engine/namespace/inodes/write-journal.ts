@@ -156,9 +156,8 @@ export class WriteJournalRing {
       const end = offset + ring.readUInt32LE(at + 16);
       const stored = ring.subarray(dataAt, dataAt + ring.readUInt32LE(at + 20));
       const data = this.#cipher === undefined ? stored : this.#cipher.unseal(stored, ring.subarray(at, dataAt));
-      const content: JournaledContent = files.get(ino) ?? new RangeMap();
+      const content: JournaledContent = files.getOrInsertComputed(ino, () => new RangeMap());
       content.set(offset, end, data === undefined || stored.length === 0 ? undefined : { offset, data });
-      files.set(ino, content);
       position += RECORD_HEADER_BYTES + stored.length;
     }
     return files;

@@ -88,8 +88,12 @@ export class UsageChange {
   ) {}
 
   #changeOf(blob: BlobId): BlobChange {
-    const change = this.#blobs.get(blob) ?? { ranges: [], liveBytes: 0, savedBytes: 0, outcome: undefined };
-    this.#blobs.set(blob, change);
+    const change = this.#blobs.getOrInsertComputed(blob, () => ({
+      ranges: [],
+      liveBytes: 0,
+      savedBytes: 0,
+      outcome: undefined,
+    }));
     return change;
   }
 

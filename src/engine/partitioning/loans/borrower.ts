@@ -48,8 +48,7 @@ export class Borrower {
   ) {}
 
   #locked<T>(lender: number, action: () => Promise<T>): Promise<T> {
-    const lock = this.#locks.get(lender) ?? new Mutex();
-    this.#locks.set(lender, lock);
+    const lock = this.#locks.getOrInsertComputed(lender, () => new Mutex());
     return lock.enqueue(action);
   }
 

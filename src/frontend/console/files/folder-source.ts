@@ -1,6 +1,7 @@
 /** A directory of the pool or of a snapshot as the source of an archive. */
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
+import { autoClose } from '../../../base/auto-close.js';
 import { refuse } from '../../../base/errors.js';
 import { S_IFDIR } from '../../../engine/namespace/api/modes.js';
 import type { PoolPath, PathStore } from '../../../engine/namespace/api/path-store.js';
@@ -36,13 +37,9 @@ export class FolderSource implements ArchiveSource {
   }
 
   async *read(path: PoolPath, size: number): AsyncGenerator<Buffer, void, undefined> {
-    const reader = await this.paths.open(path, this.snapshot);
-    try {
-      if (reader.size !== size) refuse('ESTALE', 'the file has changed since it was listed');
-      // The streams keep a piece for longer than the reader does.
-      for await (const piece of reader.read(0, size)) yield Buffer.from(piece);
-    } finally {
-      await reader.close();
-    }
+    await using reader = autoClose(await this.paths.open(path, this.snapshot));
+    if (reader.size !== size) refuse('ESTALE', 'the file has changed since it was listed');
+    // The streams keep a piece for longer than the reader does.
+    for await (const piece of reader.read(0, size)) yield Buffer.from(piece);
   }
 }

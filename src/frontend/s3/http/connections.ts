@@ -120,8 +120,7 @@ export class Connections implements ConnectionRegistry {
       socket.destroy();
       return undefined;
     }
-    const neighbours = this.#groups.get(peer.group) ?? new Population();
-    this.#groups.set(peer.group, neighbours);
+    const neighbours = this.#groups.getOrInsertComputed(peer.group, () => new Population());
     const connection = new HttpConnection(socket, peer, this);
     const entry: Entry = { connection, neighbours, openedMs: nowMs, standing: undefined, key: undefined, bytes: 0 };
     this.#open.set(socket, entry);

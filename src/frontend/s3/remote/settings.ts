@@ -76,8 +76,7 @@ export class SettingsFeed {
     tables.push(['buckets', byName(buckets.all())]);
     const rows: WorkerSettingsChange['rows'][number][] = [];
     for (const [table, present] of tables) {
-      const sent = this.#sent.get(table) ?? new Map<string, object>();
-      this.#sent.set(table, sent);
+      const sent = this.#sent.getOrInsert(table, new Map());
       for (const name of sent.keys()) {
         if (present.has(name)) continue;
         sent.delete(name);

@@ -50,8 +50,7 @@ export class SlabAllocator implements BufferMemory {
 
   allocate(bytes: number): Buffer {
     assert(bytes > 0 && bytes <= SLAB_BYTES, 'a buffer fits a slab');
-    const unused = this.#unused.get(bytes) ?? [];
-    this.#unused.set(bytes, unused);
+    const unused = this.#unused.getOrInsert(bytes, []);
     if (unused.length === 0) {
       const slab = this.slabs.slab(this.#addresses.size);
       this.#addresses.set(slab, this.#addresses.size * SLAB_BYTES);

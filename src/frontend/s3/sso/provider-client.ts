@@ -240,8 +240,7 @@ export function getProviderClient(provider: Provider, clock: Clock): ProviderCli
       hint: 'Remove it and add it again.',
     });
   }
-  const client = clients.get(provider) ?? new ProviderClient(provider, clock);
-  clients.set(provider, client);
+  const client = clients.getOrInsertComputed(provider, () => new ProviderClient(provider, clock));
   return client;
 }
 

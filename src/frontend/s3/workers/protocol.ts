@@ -83,8 +83,9 @@ export class FileSlabs implements Slabs {
   ) {}
 
   slab(number: number): ArrayBuffer {
-    const slab = this.#mapped.get(number) ?? mapMemory(this.descriptor, number * SLAB_BYTES, SLAB_BYTES, this.grows);
-    this.#mapped.set(number, slab);
+    const slab = this.#mapped.getOrInsertComputed(number, () =>
+      mapMemory(this.descriptor, number * SLAB_BYTES, SLAB_BYTES, this.grows),
+    );
     return slab;
   }
 

@@ -30,7 +30,11 @@ t.test('settings of an unmounted pool travel with its disks', async (t) => {
     stderr: /could not be stored on the disks: .*only in this machine's pool definition/,
   });
   await rename(place.at('d1'), place.at('d1.away'));
-  t.match(await settings('index-backup-keep'), { code: 0, stdout: /^3\n$/, stderr: /could not be read from the disks/ });
+  t.match(await settings('index-backup-keep'), {
+    code: 0,
+    stdout: /^3\n$/,
+    stderr: /could not be read from the disks/,
+  });
   for (const path of paths) await rename(`${path}.away`, path);
   t.equal((await settings('index-backup-keep')).stdout, '3\n');
 
@@ -48,7 +52,7 @@ t.test('settings of an unmounted pool travel with its disks', async (t) => {
     'upload-memory': '32MiB',
     'index-backup-keep': '3',
   });
-  t.same(JSON.parse((await settings('index-backup-interval=2h', '--json')).stdout), {
+  t.same(JSON.parse((await settings('index-backup-interval=2h', 'index-backup-interval', '--json')).stdout), {
     'index-backup-interval': '2h',
     snapshot_interval_ms: 7_200_000,
   });

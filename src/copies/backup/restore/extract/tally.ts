@@ -71,9 +71,8 @@ export class ExtractionTally {
 
   /** Records a detail that this user or this file system cannot give to a file. @param what one of a few sentences */
   omit(what: string, pathOf: () => string): void {
-    const omission = this.#omissions.get(what) ?? { files: 0, example: pathOf() };
+    const omission = this.#omissions.getOrInsertComputed(what, () => ({ files: 0, example: pathOf() }));
     omission.files++;
-    this.#omissions.set(what, omission);
   }
 
   /** Takes over the totals of an interrupted extraction. */

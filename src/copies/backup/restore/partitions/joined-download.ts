@@ -5,6 +5,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { assert, must } from '../../../../base/assert.js';
+import { autoClose } from '../../../../base/auto-close.js';
 import { otherSpans, overlaps } from '../../../../base/data/bucket-layout.js';
 import { isUuid } from '../../../../base/data/ids.js';
 import { refuse } from '../../../../base/errors.js';
@@ -251,22 +252,18 @@ class JoinedOutgoing implements OutgoingTransfer {
     this.#tree = tree;
     this.#missing.push(tree.missing);
     for (const piece of fetches) {
-      const destination = await this.open(piece.source.partition);
-      try {
-        const { outgoing } = await destination.download(piece.source.point, piece.path.map(nameFromStored), false);
-        // A share must not refer to a file that is left out.
-        const keepsAll =
-          piece.inside === undefined && piece.buckets.every(({ share }) => share !== undefined && isWhole(share));
-        tree.begin(piece);
-        const browsed = pieceScope && outgoing.browse?.(pieceScope);
-        for await (const changes of browsed ?? outgoing.changes(undefined, false, mayShare && keepsAll)) {
-          const rewritten = await tree.rewrite(changes);
-          yield rewritten.flatMap((change) => lacking(resumption, change));
-        }
-        if (outgoing.missing !== undefined) this.#missing.push(outgoing.missing);
-      } finally {
-        await destination.close();
+      await using destination = autoClose(await this.open(piece.source.partition));
+      const { outgoing } = await destination.download(piece.source.point, piece.path.map(nameFromStored), false);
+      // A share must not refer to a file that is left out.
+      const keepsAll =
+        piece.inside === undefined && piece.buckets.every(({ share }) => share !== undefined && isWhole(share));
+      tree.begin(piece);
+      const browsed = pieceScope && outgoing.browse?.(pieceScope);
+      for await (const changes of browsed ?? outgoing.changes(undefined, false, mayShare && keepsAll)) {
+        const rewritten = await tree.rewrite(changes);
+        yield rewritten.flatMap((change) => lacking(resumption, change));
       }
+      if (outgoing.missing !== undefined) this.#missing.push(outgoing.missing);
     }
     resumption.end();
   }

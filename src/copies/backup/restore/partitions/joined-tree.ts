@@ -112,8 +112,7 @@ const withoutObject = (attributes: NodeAttributes): NodeAttributes => ({
 const newMerged = (): Merged => ({ below: new Map() });
 
 function below({ below: all }: Merged, name: string): Merged {
-  const merged = all.get(name) ?? newMerged();
-  all.set(name, merged);
+  const merged = all.getOrInsertComputed(name, newMerged);
   return merged;
 }
 
@@ -253,8 +252,9 @@ export class JoinedTree {
     const onTheWay = this.#piece.buckets.filter((each) => path.every((part, at) => each.path[at] === part));
     const bucket = onTheWay.find((each) => each.path.length === path.length);
     if (bucket?.share !== undefined) {
-      const merged = this.#buckets.get(bucket.name) ?? (parent === undefined ? this.#top : newMerged());
-      this.#buckets.set(bucket.name, merged);
+      const merged = this.#buckets.getOrInsertComputed(bucket.name, () =>
+        parent === undefined ? this.#top : newMerged(),
+      );
       const home = bucket.goesToTop ? { parent: this.#root, name: bucket.name } : { parent, name };
       return this.#inBucket(node, {
         ...home,
