@@ -9,7 +9,7 @@ import { systemClock } from '../base/async/clock.js';
 import type { PoolKeys } from '../base/crypto/pool-keys.js';
 import type { DiskNumber } from '../base/data/ids.js';
 import { ignoreAbsent } from '../base/expected-errors.js';
-import { KiB } from '../base/limits.js';
+import { KiB, MiB } from '../base/limits.js';
 import type { Log } from '../base/log.js';
 import { makePrivateDirectory, prepareFile } from '../base/owned-files.js';
 import { refuseDestroyed } from './config/destroy-record.js';
@@ -33,11 +33,14 @@ import { openQuorumLog } from '../metadata/quorum/open.js';
 import { threadedCodec, type ChunkCodec } from '../data/storage/codec/chunk-codec.js';
 import { createStorage } from '../data/storage/create-storage.js';
 import { creationEnvironment, type CreationEnvironment } from './creation-environment.js';
-import { JOURNAL_BYTES } from './limits.js';
 import { membersSharingDevices } from './members/inspect.js';
 import { PlannedOutages } from './members/planned-outages.js';
 import { machineShareFile, machineSharePath, type ShareFile } from './secrets/share-files.js';
 
+/**
+ * The size of the journal in shared memory: twice the largest burst that one flush takes. It counts as resident memory.
+ */
+const JOURNAL_BYTES = 4 * MiB;
 /** The size of the journal's header, which precedes its ring buffer (src/metadata/quorum/README.md). */
 const JOURNAL_HEADER_BYTES = 4 * KiB;
 

@@ -13,7 +13,11 @@ import { flag, text, texts, type Infer } from '../base/data/schemas.js';
 import { crashOnBug } from '../base/errors.js';
 import { readOnlyError, type IndexStore } from '../metadata/index/api/index-store.js';
 import { decodeSetting, encodeSetting, managedEntriesKey } from '../metadata/index/schema/pool-rows.js';
-import { MANAGED_ROWS, MANAGED_TOMBSTONES_MAX } from './limits.js';
+
+/** The rows that hold the record of `ostraka apply`. The number places the entries, so it must not change. */
+export const MANAGED_ROWS = 32;
+/** The tombstones in each of those rows, which makes about 10,000. Beyond that, the pool forgets the oldest. */
+const MANAGED_TOMBSTONES_MAX = 320;
 
 const entryFields = {
   /** The first is the name of the entry's file. An entry without any is a tombstone, or belongs to another pool. */

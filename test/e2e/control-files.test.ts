@@ -18,7 +18,7 @@ import {
   writeFile,
 } from 'node:fs/promises';
 import t from 'tap';
-import { CONTROL_HANDLES_MAX } from '../../src/frontend/limits.js';
+import { CONTROL_HANDLES_MAX } from '../../src/frontend/fuse/session/control-directory.js';
 import { TestPool } from '../support/pool.js';
 import { run, type RunResult } from '../support/run.js';
 

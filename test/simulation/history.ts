@@ -4,12 +4,12 @@
  */
 import { must } from '../../src/base/assert.js';
 import { seededRandom, type Random } from '../../src/base/async/clock.js';
+import { DEDUP_IDLE_MS, DEDUP_PAUSE_MS } from '../../src/pool/jobs/dedup-starter.js';
 import { operationWeights, type Operation } from './clients/client.js';
 import { dedupWeights, type DedupRequest } from './dedup-requests.js';
 import { faultWeights, type Fault } from './world/faults.js';
 import type { DiskChangeName, JobName } from './operator.js';
 import type { JobAction } from '../../src/pool/jobs/jobs.js';
-import { DEDUP_IDLE_MS, DEDUP_PAUSE_MS } from '../../src/pool/limits.js';
 import type { SnapshotOperation } from './clients/snapshot-client.js';
 import { HOUR_MS } from './clients/target-client.js';
 import { versionWeights, type BucketKind, type VersionOperation } from './clients/version-client.js';

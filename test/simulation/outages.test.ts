@@ -3,7 +3,7 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import type { Location } from '../../src/base/data/location.js';
 import { KiB } from '../../src/base/limits.js';
-import { READABLE_MS } from '../../src/data/storage/limits.js';
+import { READABLE_MS } from '../../src/data/storage/operations/readability.js';
 import { bySoak, byTier } from '../support/tier.js';
 import { harmMutations } from './mutations/harm-mutations.js';
 import type { Mutation } from './mutations/mutation.js';

@@ -12,9 +12,12 @@ import { refuse } from '../../base/errors.js';
 import { readOnlyError, type IndexStore } from '../../metadata/index/api/index-store.js';
 import { encodeSetting, jsonSetting, operatorKey } from '../../metadata/index/schema/pool-rows.js';
 import { KEY_ID } from '../../engine/namespace/api/accounts.js';
-import { PASSWORD_BYTES, PASSWORD_CHECKS_MAX } from '../limits.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
+/** The length of the operator's password, which is that of an S3 secret. */
+const PASSWORD_BYTES = { min: 8, max: 256 } as const;
+/** The sign-ins that wait for the hash of their password. They take a second together. */
+const PASSWORD_CHECKS_MAX = 8;
 const SALT_BYTES = 32;
 
 const hex = v.pipe(text, v.regex(/^[\da-f]{64}$/));

@@ -9,9 +9,17 @@ import { text, type Infer } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
 import { printable } from '../../base/printable.js';
 import { measureJson } from '../../base/values/json-shape.js';
-import { IAM_FILES_BYTES_MAX, IAM_ITEMS_MAX, IAM_NESTING_MAX } from '../limits.js';
 import { unzip } from './zip.js';
 
+/** The files of an archive of MinIO's accounts, once they are unpacked. */
+const IAM_FILES_BYTES_MAX = 32 * 1024 * 1024;
+/** The items of all lists and objects in those files. A key has about 30, and parsing so many takes about 0.1 s. */
+const IAM_ITEMS_MAX = 600_000;
+/**
+ * The deepest nesting in a JSON file of MinIO's accounts. A valid file has 8 levels. JSON.stringify exhausts the stack
+ * at a few thousand.
+ */
+const IAM_NESTING_MAX = 32;
 const FOLDER = 'iam-assets/';
 const HINT = 'Give the file that "mc admin cluster iam export ALIAS" has written.';
 

@@ -20,11 +20,12 @@ import {
   type Accounts,
 } from '../../engine/namespace/api/accounts.js';
 import type { FileOwner } from '../../engine/namespace/api/object-store.js';
-import { IMPORT_NOTES_BYTES_MAX } from '../limits.js';
 import type { MinioArchive, ServiceAccount } from './minio-archive.js';
 import { checkSecret, policyName } from './names.js';
 import type { ImportReport } from './reports.js';
 
+/** The sentences in the report of an import, which must fit into one answer. */
+const IMPORT_NOTES_BYTES_MAX = 256 * 1024;
 /**
  * One transaction takes this many steps. Adding a key looks at all keys, so a larger batch would hold up the event
  * loop.

@@ -1,7 +1,9 @@
 /** Lists that are sorted by name and sent in pages. */
 import * as v from 'valibot';
 import { about, text } from '../../base/data/schemas.js';
-import { PAGE_ITEMS } from '../limits.js';
+
+/** The most items in one page of a list. The path of a bucket, or a role with its lists, may take several KiB. */
+const PAGE_ITEMS = 100;
 
 export interface ListPage<T> {
   readonly items: readonly T[];

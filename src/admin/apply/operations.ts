@@ -11,7 +11,7 @@ import { measureJson } from '../../base/values/json-shape.js';
 import type { OperationContext, Origin } from '../api/operation-context.js';
 import { operation } from '../api/operation.js';
 import { PagedTask } from '../api/paged-task.js';
-import { FILE_CONTENTS_BYTES_MAX, FILE_ITEMS_MAX } from '../limits.js';
+import { FILE_CONTENTS_BYTES_MAX, FILE_ENTRIES_MAX } from '../limits.js';
 import { steps as taskSteps, taskPageSchema } from '../snapshots/task-pages.js';
 import {
   applyModeFields,
@@ -24,6 +24,9 @@ import {
   type FileContents,
   type ApplyFinding,
 } from './entries.js';
+
+/** The items of all lists and objects in that JSON. An entry has about 7, and a lifecycle rule up to 30 more. */
+const FILE_ITEMS_MAX = 50 * FILE_ENTRIES_MAX;
 
 /** A message names the place of a bad value but not the value, which may be a secret. */
 async function unpackContents(packed: string, clock: Clock): Promise<FileContents> {

@@ -8,13 +8,14 @@ import { appliedFactsKey, decodeSetting } from '../../metadata/index/schema/pool
 import type { Rule } from '../../frontend/s3/lifecycle/configuration.js';
 import type { ManagedRecord } from '../../pool/managed-entries.js';
 import type { Pool } from '../../pool/pool.js';
-import { FACT_HALF_CHARACTERS } from '../limits.js';
 import { LIST_ITEMS, type AccessKeyValue } from './account-fields.js';
 import type { Agenda, AgendaItem } from './agenda.js';
 import { describeSubject, entryId, parseDocument, sibling } from './entries.js';
 import { getField, isCredential, recordedForm, storedForm } from './fields.js';
 import { ruleMeaning } from './rule-fields.js';
 
+/** Each of the two digests in a fact of `ostraka apply` of release 0.5 has 48 bits, in base64url. */
+const FACT_HALF_CHARACTERS = 8;
 /** The recorded form of a value that was applied, and that neither the file nor the pool has. */
 const UNKNOWN_VALUE = '#';
 const RELEASE = '0.5';

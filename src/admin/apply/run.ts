@@ -2,7 +2,6 @@
 import { asOperatingError } from '../../base/errors.js';
 import type { ManagedRecord } from '../../pool/managed-entries.js';
 import type { OperationContext, Origin } from '../api/operation-context.js';
-import { UNAPPLIED_NAMES_MAX } from '../limits.js';
 import { Agenda, recordedEntries, type AgendaItem } from './agenda.js';
 import {
   entryId,
@@ -20,6 +19,9 @@ import { Planner, type PlannedStep } from './planner.js';
 import { readPoolState } from './pool-state.js';
 import { adoptReleasedFacts } from './released-facts.js';
 import { createApplySender, type ApplySender } from './requests.js';
+
+/** The subjects that the pool's health names when a start has not applied its whole file. */
+const UNAPPLIED_NAMES_MAX = 5;
 
 /** Receives the progress and the findings of a run, and can cancel it. */
 export interface ApplyObserver {

@@ -12,8 +12,13 @@ import type { PoolPath } from '../../engine/namespace/api/path-store.js';
 import { pages } from '../../metadata/index/kv/pages.js';
 import { parseDirent } from '../../metadata/index/schema/dirent-row.js';
 import { direntRange } from '../../metadata/index/schema/tables.js';
-import { PATTERN_SEARCH } from '../limits.js';
 import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
+
+/**
+ * The search for what the patterns of a backup match. The operator waits for it, and it holds the directories of one
+ * level in memory. A page is matched against every pattern before the event loop gets its turn.
+ */
+const PATTERN_SEARCH = { names: 200_000, timeMs: 3000, pageRows: 128, examples: 3 } as const;
 
 export const patternMatchesSchema = v.object({
   pattern: text,

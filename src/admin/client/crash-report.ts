@@ -13,9 +13,12 @@ import { ownUid, type Folders, type PoolIdentity } from '../../pool/config/folde
 import { addEvent, EventStore, openTrouble } from '../monitoring/events/event-store.js';
 import { DAEMON_TROUBLE } from '../monitoring/events/tracker.js';
 import { AlertDispatcher, listPendingEvents } from '../monitoring/alerts/dispatcher.js';
-import { BACKOFF, CRASH_RETRY_MS, STOP_GRACE_MS } from '../monitoring/alerts/limits.js';
+import { BACKOFF, STOP_GRACE_MS } from '../monitoring/alerts/limits.js';
 import { receiversPath } from '../monitoring/alerts/receivers.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
+
+/** How long the report of a crash is retried while no daemon runs. */
+const CRASH_RETRY_MS = 60 * 60_000;
 
 /** Words the variables that systemd gives to ExecStopPost=; see systemd.exec(5). */
 function causeOf({ SERVICE_RESULT: result, EXIT_CODE: how, EXIT_STATUS: status }: NodeJS.ProcessEnv): string {

@@ -25,11 +25,19 @@ import { TOKEN_USER } from '../monitoring/audit/caller.js';
 import { asFields } from '../monitoring/audit/filter.js';
 import { type ParsedRequest, type OperationCall, type RequestFields, isChange, type Steps } from '../api/operation.js';
 import type { OperationTable } from '../api/table.js';
-import { GATHERED_ITEMS_MAX, API_REQUESTS_MAX } from '../limits.js';
+import { CONTROL_CONNECTIONS_MAX } from '../limits.js';
 import { scopeRefusal, requestRefusal } from '../tokens/scope.js';
 import { readTokens, type AdminToken } from '../tokens/token-store.js';
 import { openApiDocument, queryTypes } from './openapi.js';
 import { TASK_HEADER, POOL_HEADER } from './protocol.js';
+
+/**
+ * The requests of the HTTP API that run at once. Further ones wait. In a cluster each takes a control connection, and
+ * commands need some of those too.
+ */
+const API_REQUESTS_MAX = CONTROL_CONNECTIONS_MAX / 2;
+/** The most items that the HTTP API gathers from the steps of one request. They take a few MiB. */
+export const GATHERED_ITEMS_MAX = 10_000;
 
 export interface ApiOptions {
   readonly table: OperationTable;

@@ -5,7 +5,6 @@ import { refuse } from '../../base/errors.js';
 import { DAY_MS, DAY_SECONDS } from '../../base/limits.js';
 import { SCRUB_DAYS_MAX } from '../../pool/config/settings.js';
 import type { JobOptions } from '../../engine/durability/jobs/job.js';
-import { SCRUB_DAYS_USUAL } from '../../engine/durability/limits.js';
 import type { Deadline } from '../../engine/durability/scrub/deadline.js';
 import { jobReportSchema } from '../monitoring/api/status-report.js';
 import { CONTROL_NAME } from '../../engine/namespace/api/namespace.js';
@@ -15,6 +14,9 @@ import type { OperationContext } from '../api/operation-context.js';
 import { probeDisksNow } from '../api/members.js';
 import { nothing, operation, scoped } from '../api/operation.js';
 import { lookUp } from '../api/paths.js';
+
+/** A scrub must end within this time if the pool has no schedule. */
+const SCRUB_DAYS_USUAL = 30;
 
 const { kind, state, priority, message, result } = jobReportSchema.entries;
 const amounts = { doneBytes: count, doneItems: count, message, result };

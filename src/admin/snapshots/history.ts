@@ -10,11 +10,14 @@ import type { PathTest } from '../../engine/namespace/api/path-history.js';
 import type { OperationContext } from '../api/operation-context.js';
 import { always, operation, type Parsed } from '../api/operation.js';
 import { PagedTask } from '../api/paged-task.js';
-import { FOUND_PATHS_MAX, HISTORY_PATH_DEPTH_MAX, SPACE_LIST_MAX } from '../limits.js';
+import { FOUND_PATHS_MAX, SPACE_LIST_MAX } from '../limits.js';
 import { fileTypeSchema, restoreFields } from './reports.js';
 import { steps, taskPageSchema } from './task-pages.js';
 import { formatSnapshotPath } from '../api/paths.js';
 import { typeName } from './tasks.js';
+
+/** The names in a path whose history is asked for. No path of PATH_MAX has more. */
+const HISTORY_PATH_DEPTH_MAX = 2048;
 
 /** The request fields that name a path in the pool. */
 export const pathFields = {

@@ -6,7 +6,12 @@ import { undoReportSchema } from '../../engine/namespace/api/undo-report.js';
 import { undoExpirySeconds } from '../../pool/jobs/undo-expiry.js';
 import type { Pool } from '../../pool/pool.js';
 import { dryRunField, overwriteField } from '../api/undo.js';
-import { RESTORE_DEPTH_MAX } from '../limits.js';
+
+/**
+ * The most names in the path to which a restore writes, and whose directories it creates. No path that the kernel
+ * accepts has more.
+ */
+const RESTORE_DEPTH_MAX = 2048;
 
 export const snapshotReportSchema = v.object({
   name: text,

@@ -7,7 +7,12 @@ import { text, about, texts, flag, count, type Infer } from '../../base/data/sch
 import { OperatingError } from '../../base/errors.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import { decodeSetting, encodeSetting, tokensKey } from '../../metadata/index/schema/pool-rows.js';
-import { TOKENS_BYTES_MAX } from '../limits.js';
+
+/**
+ * The size of all tokens together. They are in one row of the index, which every request of the HTTP API reads. This is
+ * room for about 200.
+ */
+const TOKENS_BYTES_MAX = 48 * 1024;
 
 export const tokenReportSchema = v.object({
   name: text,

@@ -2,9 +2,15 @@
 import { Agent as HttpAgent, type AgentOptions as HttpAgentOptions } from 'node:http';
 import { Agent as HttpsAgent } from 'node:https';
 import type { OnReadOpts } from 'node:net';
-import { ADDRESS_ATTEMPT_MS, CONNECT_MS, IDLE_CONNECTION_MS } from './limits.js';
+import { ADDRESS_ATTEMPT_MS, CONNECT_MS } from './limits.js';
 import { chooseProxy } from './proxies.js';
 import { checkIdentity, createTrustContext, serverIdentityOptions, trustSystem } from './trust.js';
+
+/**
+ * An idle connection is closed before the server closes it. It is also closed before a stalled request is retried,
+ * which needs a new one.
+ */
+const IDLE_CONNECTION_MS = 2500;
 
 export interface AgentOptions {
   /** The only authorities that a server is checked against, in PEM. */

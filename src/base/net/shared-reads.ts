@@ -5,7 +5,9 @@
 import { Buffer } from 'node:buffer';
 import type { OnReadOpts, Socket } from 'node:net';
 import { assert } from '../assert.js';
-import { READ_BYTES } from './limits.js';
+
+/** The most that one read of a connection takes. A connection holds about two such pieces. */
+const READ_BYTES = 256 * 1024;
 
 const shared = Buffer.allocUnsafeSlow(READ_BYTES);
 

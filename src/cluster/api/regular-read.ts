@@ -1,8 +1,11 @@
 /** Spares etcd the regular reads that can find nothing new, because a steady connection has reported no change. */
 import type { Clock } from '../../base/async/clock.js';
 import { crashOnBug, isErrno } from '../../base/errors.js';
-import { ETCD_RETRY_PAUSE_MS, STEADY_READ_MS, WATCH_RETRY_MS } from '../limits.js';
+import { ETCD_RETRY_PAUSE_MS, STEADY_READ_MS } from '../limits.js';
 import type { KeyValueStore } from './key-value.js';
+
+/** The pause before a watch that has failed begins again. */
+const WATCH_RETRY_MS = 500;
 
 /** Runs a periodic read of etcd, but skips most of them while the connection is steady. */
 export class RegularRead {

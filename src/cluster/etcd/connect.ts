@@ -9,7 +9,6 @@ import { printable } from '../../base/printable.js';
 import { timeoutFactor, type EtcdSettings } from '../../pool/config/etcd-settings.js';
 import type { KeyValueStore } from '../api/key-value.js';
 import { clusterPrefix, CONFIG_KEY } from '../api/keys.js';
-import { ETCD_MEMBERS_REREAD_MS } from '../limits.js';
 import { Credentials } from './credentials.js';
 import { Endpoint } from './endpoint.js';
 import { Endpoints } from './endpoints.js';
@@ -18,6 +17,9 @@ import { expectStraySockets } from '../../base/async/stray-sockets.js';
 import { retry, steady } from '../../base/tasks/backoff.js';
 import { RoutedStore } from './routed-store.js';
 import { ignoreUntilRetry } from '../../base/expected-errors.js';
+
+/** A client reads the file that lists etcd's members this often. */
+const ETCD_MEMBERS_REREAD_MS = 1000;
 
 export interface EtcdOptions {
   readonly clock?: Clock;

@@ -9,7 +9,9 @@ import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { asUtf8, decodeText, trimInvisible } from '../../base/values/text.js';
 import type { EtcdSettings } from '../../pool/config/etcd-settings.js';
-import { ETCD_REREAD_MS } from '../limits.js';
+
+/** After a failure the certificates and the password are read again, but not more often than this. */
+export const ETCD_REREAD_MS = 500;
 
 /** The certificates and the login with which this machine connects to etcd. */
 export interface EtcdAccess {

@@ -2,7 +2,7 @@
 import { ChannelCredentials, Client, connectivityState, Metadata } from '@grpc/grpc-js';
 import { type Cancel, limitWait, type Clock } from '../../base/async/clock.js';
 import { serverIdentityOptions, createTrustContext } from '../../base/net/trust.js';
-import { ETCD_PROBE_MS, ETCD_RENEWAL_STREAM_MS } from '../limits.js';
+import { ETCD_PROBE_MS } from '../limits.js';
 import type { EtcdAccess, Credentials } from './credentials.js';
 import {
   etcdFailure,
@@ -14,6 +14,9 @@ import {
 } from './etcd-errors.js';
 import { describeGrpcMethod, type Method, type Responses } from './messages.js';
 import { ignoreInCleanup } from '../../base/expected-errors.js';
+
+/** The stream on which leases are renewed is closed after this time without a renewal. */
+const ETCD_RENEWAL_STREAM_MS = 4000;
 
 const CHANNEL_OPTIONS = {
   // A new connection must not reuse the socket of the one that hung.

@@ -8,19 +8,37 @@ import { repeatEvery } from '../../base/async/repeat-every.js';
 import { orElse, type OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { ClusterError } from '../../frontend/s3/api/partition.js';
-import {
-  ETCD_GRACE_MS,
-  ETCD_PROBE_INTERVAL_MS_MAX,
-  ETCD_RETRY_PAUSE_MS,
-  ETCD_STEADY_MS,
-  ETCD_SUSPECT_MS,
-  ETCD_UNREACHABLE_MS,
-  ETCD_WATCH_CHECK_MS,
-  ETCD_WATCH_PROBE_MS,
-} from '../limits.js';
+import { ETCD_RETRY_PAUSE_MS } from '../limits.js';
 import type { Endpoint } from './endpoint.js';
 import { etcdFailure, HandshakeFailure, NO_MAJORITY, type EtcdFailure } from './etcd-errors.js';
 import { ETCD_CALL_MS } from '../../pool/config/limits.js';
+
+/**
+ * A request to etcd that has waited this long makes the client probe the members. Healthy members answer within
+ * milliseconds.
+ */
+const ETCD_SUSPECT_MS = 400;
+/**
+ * How long the current member may take for a probe before the others are asked, and again after one of them has
+ * answered.
+ */
+const ETCD_GRACE_MS = 300;
+/**
+ * A watch cannot tell a hung member from a quiet one, so the client probes a member that has not answered for this
+ * long. At the usual lease, a node's renewals make that unnecessary.
+ */
+const ETCD_WATCH_PROBE_MS = 1200;
+/**
+ * The longest interval between probes of a member of etcd. The client probes this often in any case, because a member
+ * whose disk hangs still passes renewals on.
+ */
+const ETCD_PROBE_INTERVAL_MS_MAX = 10_000;
+/** How often the client looks whether such a probe is due. */
+const ETCD_WATCH_CHECK_MS = 500;
+/** The connection is steady once nothing has failed for this long. Every regular read has been repeated by then. */
+export const ETCD_STEADY_MS = 10_000;
+/** A request fails after this time if every member has failed it. The time covers an election. */
+const ETCD_UNREACHABLE_MS = 3000;
 
 export class Endpoints {
   all: readonly Endpoint[];

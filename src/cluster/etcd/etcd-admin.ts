@@ -1,11 +1,14 @@
 /** Changes and maintains the members of an etcd, with etcd's own API. */
 import { isErrno, orElse } from '../../base/errors.js';
 import type { EtcdSettings } from '../../pool/config/etcd-settings.js';
-import { ETCD_DEFRAGMENT_MS, ETCD_PROBE_MS } from '../limits.js';
+import { ETCD_PROBE_MS } from '../limits.js';
 import { openEndpoints } from './connect.js';
 import type { Endpoint } from './endpoint.js';
 import type { EtcdMember, Method } from './messages.js';
 import { ETCD_CALL_MS } from '../../pool/config/limits.js';
+
+/** The time limit of a defragmentation, which copies at most etcd's quota of 2 GiB. */
+const ETCD_DEFRAGMENT_MS = 300_000;
 
 export type { EtcdMember };
 

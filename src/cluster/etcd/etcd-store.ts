@@ -14,13 +14,21 @@ import type {
   StoredValue,
 } from '../api/key-value.js';
 import { CONFIG_KEY } from '../api/keys.js';
-import { ETCD_ATTEMPT_MS, ETCD_FULL_MS, ETCD_PROBE_MS, ETCD_RETRY_PAUSE_MS } from '../limits.js';
+import { ETCD_PROBE_MS, ETCD_RETRY_PAUSE_MS } from '../limits.js';
 import type { Endpoint } from './endpoint.js';
 import type { Endpoints } from './endpoints.js';
 import { etcdFailure } from './etcd-errors.js';
 import type { EtcdKeyValue, Method, Responses } from './messages.js';
 import { readPlainly, type Read, type RevisionReader } from './plain-reads.js';
 import { ETCD_CALL_MS } from '../../pool/config/limits.js';
+
+/** The time limit of the first attempt at a request that may be repeated. Several attempts fit into a lease. */
+const ETCD_ATTEMPT_MS = 1500;
+/**
+ * Once a full etcd has refused a transaction that only reads, none is sent for this long. Each refusal makes etcd write
+ * to its log.
+ */
+const ETCD_FULL_MS = 10_000;
 
 /**
  * etcd loses a request that it forwarded to a leader that then failed. Each further attempt waits longer, in case etcd

@@ -7,8 +7,10 @@ import type { RevisionCondition, KeyValueStore, KeyValueOperation, KeyValueOutco
 import { leaderKey } from '../api/keys.js';
 import type { PartitionLeadership } from '../api/leadership.js';
 import { RegularRead } from '../api/regular-read.js';
-import { LEADERSHIP_CONFIRM_MS } from '../limits.js';
 import { ignoreUntilRetry } from '../../base/expected-errors.js';
+
+/** An idle leader learns within this time that it was replaced, also if no watch tells it. */
+const LEADERSHIP_CONFIRM_MS = 1000;
 
 export interface LeadershipOptions {
   readonly kv: KeyValueStore;

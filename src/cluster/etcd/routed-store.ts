@@ -17,8 +17,10 @@ import type {
 } from '../api/key-value.js';
 import { CONFIG_KEY, LOG_ETCDS_KEY, partitionOfKey } from '../api/keys.js';
 import { decodeLogEtcds, findLogEtcd } from '../api/log-etcds.js';
-import { LOG_ETCDS_REREAD_MS } from '../limits.js';
 import { ignoreUntilRetry } from '../../base/expected-errors.js';
+
+/** A process that uses a further etcd reads the list of its members this often. */
+const LOG_ETCDS_REREAD_MS = 5000;
 
 const countSchema = v.pipe(v.string(), v.parseJson(), v.object({ partitions: v.number() }));
 

@@ -4,8 +4,11 @@ import { deserialize, serialize } from 'node:v8';
 import * as v from 'valibot';
 import type { MessageStream } from '../../base/async/message-stream.js';
 import { ignoreDisconnect } from '../../base/expected-errors.js';
-import { CONNECTION_CALLS_MAX, FILE_MESSAGE_BYTES_MAX } from './limits.js';
+import { FILE_MESSAGE_BYTES_MAX } from './limits.js';
 import type { CallHeader, FileCallAnswer } from './protocol.js';
+
+/** All calls in flight on one connection. Those that wait for recalls hold no data, and the kernel bounds them. */
+const CONNECTION_CALLS_MAX = 4096;
 
 export interface ReceivedCall {
   readonly name: string;

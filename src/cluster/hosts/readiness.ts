@@ -15,10 +15,13 @@ import { checkMayJoin, installedRelease, memberReleases } from './etcd/releases.
 import { lagWarnings, stepBackWarnings } from './etcd/upgrade.js';
 import { wantedMembers } from './etcd/vote-plan.js';
 import type { Host } from './machine/host.js';
-import { ETCD_START_MS, POLL_MS } from './machine/limits.js';
+import { POLL_MS } from './machine/limits.js';
 import { partitionStates } from './machine/pools.js';
 import { findProcess } from './machine/processes.js';
 import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
+
+/** A command waits this long for the host's member of etcd, before it says what is wrong with it. */
+const ETCD_START_MS = 10_000;
 
 interface Wanted {
   /** A rebuild must not wait for etcd, which takes no member while another is down. */

@@ -18,10 +18,13 @@ import { findHostStore } from '../registry/host-stores.js';
 import type { HostConnection, Waiting } from './machine/connection.js';
 import { findEtcdMember, removeVoter } from './etcd/member.js';
 import { isSameAddress, servicePort } from './machine/host.js';
-import { DRAIN_RETRY_MS, HOSTS_MIN, PORT_MS } from './machine/limits.js';
+import { HOSTS_MIN, PORT_MS } from './machine/limits.js';
 import { askPool, partitionStates } from './machine/pools.js';
 import { awaitRedundancy, awaitServices, withWaitNotice } from './readiness.js';
 import { checkHostRoom, checkZones, ROOM_HINT } from './room.js';
+
+/** A drain that has left shards behind is started again after this time. */
+const DRAIN_RETRY_MS = 5000;
 
 /** Removes the node and the member of etcd, unless a successor with the same name or address has made them its own. */
 async function release(connection: HostConnection, old: HostRecord, isDead: boolean): Promise<Waiting | void> {

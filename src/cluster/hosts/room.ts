@@ -12,10 +12,11 @@ import { checkCodeFitsDisks } from '../../pool/config/code.js';
 import { findHostStore } from '../registry/host-stores.js';
 import { type HostRecord, presentHosts } from '../registry/hosts.js';
 import type { HostConnection } from './machine/connection.js';
-import { RETIREMENT_MARGIN } from './machine/limits.js';
 import { askPool } from './machine/pools.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
+/** The hosts that stay need this much room for each byte of data, so that they are not full when one has retired. */
+const RETIREMENT_MARGIN = 1.05;
 export const ROOM_HINT = 'Add disks or a host, or delete data, and run the command again.';
 
 /** The partitions count their shards only from time to time, so the store is asked first. */

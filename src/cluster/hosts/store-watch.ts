@@ -5,9 +5,14 @@ import { systemClock } from '../../base/async/clock.js';
 import { within } from '../../base/async/waiting.js';
 import { storePool } from '../../pool/config/partition-name.js';
 import type { Host } from './machine/host.js';
-import { HEALTHY_STORE_MS, STORE_ANSWER_MS, USAGE_REPORT_MS } from './machine/limits.js';
+import { USAGE_REPORT_MS } from './machine/limits.js';
 import { askPool } from './machine/pools.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
+
+/** A host learns within this time that its store is no longer healthy. */
+const HEALTHY_STORE_MS = 4000;
+/** How long a host waits for its store's answer, so that a hung store does not hide the host. */
+const STORE_ANSWER_MS = 5000;
 
 interface Answer {
   readonly status: StatusReport;

@@ -52,24 +52,29 @@ import {
   serviceUrl,
 } from './machine/host.js';
 import { deleteFirstSlots, findSlots, receiveKeys, rememberKeyFile, type StoredKey } from './machine/keys.js';
-import {
-  FILES_CHECK_MS,
-  HOST_LEASE_SECONDS,
-  HOST_RENEWAL_MS,
-  KEY_CHECK_MS,
-  LOSS_CHECK_MS,
-  MEMBER_CHECK_MS,
-  RELEASE_CHECK_MS,
-  ROUND_MS,
-  SPACE_CHECK_MS,
-  UNLOCK_RETRY_MS,
-  USAGE_REPORT_MS,
-} from './machine/limits.js';
+import { HOST_LEASE_SECONDS, ROUND_MS, USAGE_REPORT_MS } from './machine/limits.js';
 import { applyMoves, followMoves, type HostMove, pendingMoves, writeMoves } from './moves.js';
 import { admitToStore, askPool, freeRemovedShards, startPool, stopPool } from './machine/pools.js';
 import { findProcess, mayBeRunning, pidFile } from './machine/processes.js';
 import { restoreZone } from './set-up.js';
 import { HostStoreWatch } from './store-watch.js';
+
+/** While its connection to etcd is steady, a host renews its lease after this time. Two renewals may then fail. */
+const HOST_RENEWAL_MS = 2500;
+/** How often a host looks at its certificate, and at the files of a member of etcd that is running. */
+const FILES_CHECK_MS = 10_000;
+/** How often a host looks at that. A full etcd refuses all changes meanwhile. */
+const SPACE_CHECK_MS = 15_000;
+/** How often a host whose store has lost data asks whether the partitions can be scrubbed. */
+const LOSS_CHECK_MS = 5000;
+/** How often a host asks its member of etcd, which may hang while its process runs. */
+const MEMBER_CHECK_MS = 10_000;
+/** How often a host compares its installed etcd with the members. Either changes only with an upgrade. */
+const RELEASE_CHECK_MS = 300_000;
+/** How often a locked host tries its stored key again, whose file system may be mounted late. */
+const UNLOCK_RETRY_MS = 15_000;
+/** How often a host looks whether the key slots, or its key for the boot, have changed. */
+const KEY_CHECK_MS = 30_000;
 
 /** Stops the services in the order in which they need each other. */
 export async function stopServices(host: Host): Promise<void> {

@@ -12,6 +12,7 @@ import { within } from '../../base/async/waiting.js';
 import { assert, must } from '../../base/assert.js';
 import { limitWait, type Cancel } from '../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
+import { KiB, MiB } from '../../base/limits.js';
 import { ClusterError } from '../../frontend/s3/api/partition.js';
 import { copyLogPoint } from '../../metadata/quorum/api/log-point.js';
 import type { QuorumOptions } from '../../metadata/quorum/api/quorum-log.js';
@@ -33,18 +34,35 @@ import {
   type PartitionLogState,
   type StoredLogPoint,
 } from './layout.js';
-import {
-  BACKLOG_BYTES_MAX,
-  BATCH_BYTES_MAX,
-  BATCH_ENTRIES_MAX,
-  BATCH_OVERHEAD_BYTES,
-  EPOCH_ENDS_MAX,
-  FULL_PAUSE_MS,
-  OUTAGE_MS,
-  RESEND_MS,
-  RETRY_PAUSE_MS,
-} from './limits.js';
+import { BATCH_ENTRIES_MAX, BATCH_OVERHEAD_BYTES } from './limits.js';
 import type { SeenLogPoint } from './rollback-check.js';
+
+/**
+ * A batch ends at this size, unless it has only one entry. The largest entry has 1 MiB, and etcd accepts 1.5 MiB by
+ * default.
+ */
+const BATCH_BYTES_MAX = 256 * KiB;
+/**
+ * Commits wait while this much is not durable. A failover loses at most that, and none of it was acknowledged as
+ * durable.
+ */
+const BACKLOG_BYTES_MAX = 4 * MiB;
+/**
+ * A batch is sent again after this time, because etcd drops requests when its leader changes. The time doubles with
+ * each attempt.
+ */
+const RESEND_MS = { first: 1500, max: 6000 } as const;
+/** The log refuses changes once a batch has been unanswered for this long. An election in etcd takes less. */
+const OUTAGE_MS = 5000;
+/** The pause after a failed request to etcd. */
+const RETRY_PAUSE_MS = 200;
+/** The pause while etcd has used up its quota. etcd logs every request that it refuses. */
+const FULL_PAUSE_MS = 1000;
+/**
+ * etcd keeps the last points of this many epochs, which take 90 bytes each. A node that was away for longer is not
+ * compared with them.
+ */
+const EPOCH_ENDS_MAX = 32;
 
 export type AppenderOptions = Pick<
   QuorumOptions,

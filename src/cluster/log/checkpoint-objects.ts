@@ -5,12 +5,15 @@
 import { Buffer } from 'node:buffer';
 import { autoClose } from '../../base/auto-close.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
+import { MiB } from '../../base/limits.js';
 import { checksum, CHECKSUM_BYTES, sameBytes } from '../../base/native/checksums.js';
 import type { ListedPage, ObjectClient } from '../../data/disk/object/object-client.js';
 import { decodeRegistryRecord, encodeRegistryRecord } from '../registry/records.js';
 import { manifestSchema, type CheckpointManifest } from './layout.js';
-import { CHECKPOINT_PART_BYTES } from './limits.js';
 import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
+
+/** A run is stored in objects of about this size. Its writer and its reader each hold one in memory. */
+const CHECKPOINT_PART_BYTES = MiB;
 
 /** Opens a client for the store at an address. */
 export type ConnectStore = (address: string) => Promise<ObjectClient>;

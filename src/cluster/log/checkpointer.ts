@@ -15,6 +15,7 @@ import { Mutex } from '../../base/async/mutex.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { autoClose } from '../../base/auto-close.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
+import { KiB, MiB } from '../../base/limits.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
 import type { PoolMember } from '../../data/disk/identity/membership.js';
 import { undecidedEpoch } from '../../engine/durability/space/older-index.js';
@@ -33,21 +34,39 @@ import {
 } from './checkpoint-record.js';
 import { HistoryCompactor } from './history-compactor.js';
 import type { CheckpointRun } from './layout.js';
-import {
-  CHECKPOINT_INTERVAL_MS,
-  CHECKPOINT_LOG_BYTES_MIN,
-  CHECKPOINT_POLL_MS,
-  CHECKPOINT_BACKOFF,
-  INCREMENT_INTERVAL_MS,
-  LOG_GRACE_BYTES,
-  RUNS_MAX,
-  UNREADABLE_MERGES_MAX,
-  UNTRIMMED_RUNS,
-} from './limits.js';
+import { CHECKPOINT_BACKOFF } from './limits.js';
 import { dueMerges, type Merge } from './run-chains.js';
 import { fullContent, incrementAfter, mergedContent, type CheckpointRunContent } from './run-rows.js';
 import { CheckpointStores, type CheckpointStoresOptions } from './checkpoint-stores.js';
 import { ignoreUntilRetry } from '../../base/expected-errors.js';
+
+/**
+ * A leader that finds the log full may add this much, so that it can open the pool and the operator can repair the
+ * stores.
+ */
+const LOG_GRACE_BYTES = 256 * KiB;
+/** A changed index gets an increment at this interval. That bounds what the loss of etcd and of all nodes can cost. */
+const INCREMENT_INTERVAL_MS = 2000;
+/** The log in etcd keeps the entries of this many of the newest runs. */
+const UNTRIMMED_RUNS = 4;
+/**
+ * The whole index is written again after this many attempts to read the runs of a merge, or if merges leave this many
+ * runs.
+ */
+const UNREADABLE_MERGES_MAX = 3;
+const RUNS_MAX = 1024;
+/**
+ * A run is due when the log has grown by this much. Without increments, it must also have grown by the size of the last
+ * run.
+ */
+const CHECKPOINT_LOG_BYTES_MIN = 4 * MiB;
+/**
+ * While the index changes, etcd's history is compacted at this interval. Without increments, it is also that of full
+ * runs.
+ */
+const CHECKPOINT_INTERVAL_MS = 60_000;
+/** How often a leader tests whether a checkpoint is due. */
+const CHECKPOINT_POLL_MS = 1000;
 
 export interface CheckpointerOptions extends CheckpointStoresOptions, Pick<CatchUpOptions, 'partition' | 'replica'> {
   readonly kv: KeyValueStore;

@@ -24,11 +24,15 @@ import { readCheckpoint } from './checkpoint-record.js';
 import { Checkpointer, type CheckpointerOptions } from './checkpointer.js';
 import type { HighWaterMarks } from './high-water-marks.js';
 import { logPoint } from './layout.js';
-import { ROLLBACK_CHECK_MS } from './limits.js';
 import { auditLog } from './log-audit.js';
 import { readCheckedLog } from './rollback-check.js';
 import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
+/**
+ * A leader compares etcd with what it has seen at this interval, because an idle one would not notice a rollback
+ * otherwise.
+ */
+const ROLLBACK_CHECK_MS = 2000;
 const ONLY_VOTER = 'etcd is the only voter of a partition, and cannot be removed or replaced';
 
 /**

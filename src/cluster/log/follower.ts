@@ -10,8 +10,15 @@ import { textPrefixEnd, type KeyValueStore } from '../api/key-value.js';
 import { STEADY_READ_MS } from '../limits.js';
 import { applyBatch, catchUp, type CatchUpOptions } from './catch-up.js';
 import { batchPrefix } from './layout.js';
-import { FOLLOW_CHECK_MS, FOLLOW_BACKOFF } from './limits.js';
 import type { RestorableReplica } from './restore.js';
+
+/**
+ * A follower compares its replica with the head at this interval, because a silent watch does not prove that it is up
+ * to date.
+ */
+const FOLLOW_CHECK_MS = 5000;
+/** The pause after a follower has failed. It doubles with each failure in a row. */
+const FOLLOW_BACKOFF = { firstMs: 250, maxMs: 5000 } as const;
 
 /** `damage` describes what a verification has found. */
 type FollowedReplica = RestorableReplica & { readonly damage?: string | undefined };

@@ -7,7 +7,14 @@ import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js'
 import type { ObjectClient } from '../../data/disk/object/object-client.js';
 import type { PartitionLeadership } from '../api/leadership.js';
 import { withStore, type ConnectStore } from './checkpoint-objects.js';
-import { CONFIRMATION_MS_MAX, STORE_GRACE_MS } from './limits.js';
+
+/** A write to a store needs a confirmation of the leadership that is at most this old. */
+const CONFIRMATION_MS_MAX = 2000;
+/**
+ * How long a new leader waits for the remaining stores once enough have answered. A store that answers later is then
+ * brought online.
+ */
+const STORE_GRACE_MS = 700;
 
 /**
  * Returns a client of a store that calls `before` ahead of each request.

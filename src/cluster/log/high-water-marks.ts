@@ -25,11 +25,16 @@ import { withStore, type ConnectStore } from './checkpoint-objects.js';
 import { storesNeeded } from './checkpoint-writer.js';
 import { guarded } from './guarded-stores.js';
 import type { PartitionLogState, StoredLogPoint } from './layout.js';
-import { MARK_CLOSE_MS, MARK_INTERVAL_MS, MARKS_KEPT_MAX } from './limits.js';
 import { markKey, readMarks } from './mark-objects.js';
 import { halt, hasForked, lacksLogPoint, readCheckedLog, sameHead, type CheckedLogSource } from './rollback-check.js';
 import { ignoreReportedElsewhere, ignoreUntilRetry } from '../../base/expected-errors.js';
 
+/** A leader writes a high-water mark into each store at this interval while its log grows. A cloud charges for each. */
+const MARK_INTERVAL_MS = 1000;
+/** A leader deletes the older marks of a store in one request when it has this many. */
+const MARKS_KEPT_MAX = 16;
+/** A leader that stops waits this long for its last marks, so that a dead store hardly delays a handover. */
+const MARK_CLOSE_MS = 1000;
 /** Some stores mishandle empty objects. */
 const MARK_CONTENT = Buffer.from('\n');
 

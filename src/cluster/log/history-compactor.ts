@@ -7,8 +7,14 @@ import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { COMPACTION_HINT, type KeyValueStore } from '../api/key-value.js';
-import { CHECKPOINT_BACKOFF, UNCOMPACTED_MS_MAX } from './limits.js';
+import { CHECKPOINT_BACKOFF } from './limits.js';
 import { ignoreUntilRetry } from '../../base/expected-errors.js';
+
+/**
+ * If only etcd's root user may compact, etcd should compact its history by itself. Health reports it once that has not
+ * happened for this long.
+ */
+export const UNCOMPACTED_MS_MAX = 3_600_000;
 
 export interface EtcdCompactorOptions {
   readonly kv: Pick<KeyValueStore, 'compact' | 'isCompacted'>;

@@ -5,6 +5,7 @@ import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import { EPOCH_MAX } from '../../base/data/ids.js';
 import { integer, uuid } from '../../base/data/schemas.js';
 import { OperatingError } from '../../base/errors.js';
+import { MiB } from '../../base/limits.js';
 import { compareAdvance } from '../../metadata/quorum/api/log-point.js';
 import type { LogPoint } from '../../metadata/quorum/api/state-machine.js';
 import { decodeLogRecord as decodeEntry, type LogRecord } from '../../metadata/quorum/format/record.js';
@@ -12,7 +13,15 @@ import type { KeyValueStore, KeyValueOperation, StoredValue } from '../api/key-v
 import { partitionPrefix } from '../api/keys.js';
 import type { PartitionLeadership } from '../api/leadership.js';
 import { decodeRegistryRecord } from '../registry/records.js';
-import { BATCH_ENTRIES_MAX, READ_BATCHES_MAX, READ_BYTES } from './limits.js';
+import { BATCH_ENTRIES_MAX } from './limits.js';
+
+/** The batches that one request reads. */
+const READ_BATCHES_MAX = 64;
+/**
+ * A reader asks for as many batches as it expects to make up this size, which a link of 10 Mbit/s carries within a
+ * request's time limit.
+ */
+const READ_BYTES = MiB;
 
 /** Returns the key of the record of a log's last point. */
 export const headKey = (partition: number): string => `${partitionPrefix(partition)}head`;

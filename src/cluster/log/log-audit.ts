@@ -24,7 +24,12 @@ import {
 } from './checkpoint-record.js';
 import type { Checkpointer, CheckpointerOptions } from './checkpointer.js';
 import { decodeBatch, logPoint, readLog, type CheckpointRun } from './layout.js';
-import { AUDIT_ROUNDS_MAX } from './limits.js';
+
+/**
+ * How often a scrub turns to the replacements of a store's runs. Without increments each new run replaces all, so it
+ * might never end.
+ */
+const AUDIT_ROUNDS_MAX = 8;
 
 async function verifyLog(options: CheckpointerOptions, pause: VerificationPause): Promise<string | undefined> {
   const end = (await readLog(options)).head.point.position;

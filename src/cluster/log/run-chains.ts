@@ -2,7 +2,24 @@
  * Decides which runs of a checkpoint to merge, and which checkpoints the runs in the stores make up. It does no I/O.
  */
 import { compareStored, type CheckpointRun } from './layout.js';
-import { DELETED_SHARE_MAX, FULL_MERGE_AGE_SECONDS, MERGE_RUNS, UNMERGED_RUNS } from './limits.js';
+
+/**
+ * A merge reads this many runs of one level, and holds a part of each. Four levels then cover 24 days of uninterrupted
+ * changes.
+ */
+export const MERGE_RUNS = 32;
+/**
+ * How many of the newest runs of each level are left unmerged, so that a replica that was away reads little that it
+ * already has.
+ */
+const UNMERGED_RUNS = 4;
+/** The increments are merged into the full run when more than this share of all rows are deletions. */
+const DELETED_SHARE_MAX = 1 / 3;
+/**
+ * The least age of an increment that is merged into the full run. Younger ones are left out, because a replica that
+ * lacks one of its rows must load the whole index.
+ */
+const FULL_MERGE_AGE_SECONDS = 3600;
 
 /** A planned merge of runs of a checkpoint. */
 export interface Merge {

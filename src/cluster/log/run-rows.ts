@@ -7,6 +7,7 @@ import { must } from '../../base/assert.js';
 import type { Clock } from '../../base/async/clock.js';
 import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import { OperatingError } from '../../base/errors.js';
+import { MiB } from '../../base/limits.js';
 import { formatCode } from '../../base/values/code.js';
 import type { Membership } from '../../data/disk/identity/membership.js';
 import type { Row } from '../../metadata/index/api/index-store.js';
@@ -26,7 +27,11 @@ import {
   type CheckpointManifest,
   type CheckpointRun,
 } from './layout.js';
-import { BATCH_OVERHEAD_BYTES, INCREMENT_LOG_BYTES_MAX, INCREMENT_ROWS_MAX } from './limits.js';
+import { BATCH_OVERHEAD_BYTES } from './limits.js';
+
+/** An increment is sorted in memory, and ends after this many bytes of the log or this many rows. */
+const INCREMENT_LOG_BYTES_MAX = 16 * MiB;
+const INCREMENT_ROWS_MAX = 32_768;
 
 /** The ciphers for the log and for exports. Both are undefined unless the pool is encrypted. */
 export interface Ciphers {

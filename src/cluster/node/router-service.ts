@@ -5,7 +5,6 @@ import { systemClock, systemRandom } from '../../base/async/clock.js';
 import type { OperatingError } from '../../base/errors.js';
 import { CALL_SERVICE, callsOver } from '../partitions/calls.js';
 import { listPartitions } from '../registry/registry.js';
-import { TRANSFER_WORKERS_MAX } from '../routing/limits.js';
 import { startRouter, type RouterOptions } from '../routing/router.js';
 import { TransferWorkers } from '../routing/transfer-workers.js';
 import { serviceSocket } from '../../pool/config/cluster-settings.js';
@@ -15,6 +14,11 @@ import { launchWorker } from '../../pool/process/launch-worker.js';
 import { readLatest, shareSettings, withSharedSettings, type SettingsFollower } from './partition/shared-settings.js';
 import { S3Runner, type S3RunnerOptions } from '../../admin/servers/s3-runner.js';
 import { ignoreUntilRetry } from '../../base/expected-errors.js';
+
+/**
+ * A node has one transfer worker for every two processors, up to this many. Its router cannot keep more of them busy.
+ */
+const TRANSFER_WORKERS_MAX = 8;
 
 export interface RouterServiceOptions
   extends

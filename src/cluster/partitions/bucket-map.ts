@@ -12,7 +12,11 @@ import { textPrefixEnd, type KeyValueStore, type StoredValue } from '../api/key-
 import { BUCKETS_PREFIX } from '../api/keys.js';
 import { decodeRegistryRecord, encodeRegistryRecord } from '../registry/records.js';
 import { listPartitions } from '../registry/registry.js';
-import { MAP_PAGE_ENTRIES, MAP_RETRY_MS } from './limits.js';
+
+/** The entries of the bucket map that one request to etcd reads. Each has about 100 bytes. */
+const MAP_PAGE_ENTRIES = 2000;
+/** The pause before a router reads the map again after its watch has failed. */
+const MAP_RETRY_MS = 1000;
 
 export interface BucketMapOptions {
   readonly kv: KeyValueStore;

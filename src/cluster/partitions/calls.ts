@@ -7,15 +7,23 @@ import { deserialize, serialize } from 'node:v8';
 import { PendingWork } from '../../base/async/in-flight.js';
 import { Semaphore } from '../../base/async/semaphore.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
+import { MiB } from '../../base/limits.js';
 import { ObjectError } from '../../engine/namespace/api/object-store.js';
 import { Hold, unreachable } from '../peers/hold.js';
 import type { Peers } from '../peers/peers.js';
 import { listenLocally } from '../peers/wire.js';
-import { CALL_RESENDS_MAX, CALLS_MAX, IDLE_CALL_MS, IDLE_CALLS_MAX, MESSAGE_BYTES_MAX } from './limits.js';
+import { CALLS_MAX } from './limits.js';
 import { reviveError, serialiseError, type SerialisedError } from '../../base/serialised-error.js';
 import { MessageStream } from '../../base/async/message-stream.js';
 import { ignoreDisconnect } from '../../base/expected-errors.js';
 
+/** The largest message. The largest real one holds all accounts, which take less than 16 MiB at their limits. */
+const MESSAGE_BYTES_MAX = 64 * MiB;
+/** The connections that a partition keeps to each other one, and the time for which it keeps them. */
+const IDLE_CALLS_MAX = 8;
+const IDLE_CALL_MS = 30_000;
+/** A call without effects is sent again at most this often after its leader has failed. */
+const CALL_RESENDS_MAX = 3;
 /** The peer service that carries the calls between the leaders of partitions. */
 export const CALL_SERVICE = 'partition';
 

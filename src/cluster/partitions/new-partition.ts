@@ -2,7 +2,12 @@
 import { systemClock } from '../../base/async/clock.js';
 import { newPartitionKey } from '../api/keys.js';
 import type { PartitionLeadership } from '../api/leadership.js';
-import { COUNT_POLL_MS } from './limits.js';
+
+/**
+ * A new partition asks another one this often whether it has learnt of it. A watch normally tells it within
+ * milliseconds.
+ */
+const COUNT_POLL_MS = 100;
 
 /** Reads and stores the definitions that every partition has a copy of. */
 export interface Templates {

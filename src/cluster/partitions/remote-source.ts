@@ -14,9 +14,10 @@ import {
   type ObjectReader,
   type ObjectStore,
 } from '../../engine/namespace/api/object-store.js';
-import { COPY_RANGE_BYTES } from './limits.js';
 import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
+/** A copy reads its source in ranges of this size. */
+const COPY_RANGE_BYTES = 4 * MiB;
 /** A smaller object arrives with its description, and so cannot change in between. */
 const INLINE_BYTES_MAX = 64 * 1024;
 

@@ -14,9 +14,13 @@ import { partitionPrefix } from '../api/keys.js';
 import type { PartitionLeadership } from '../api/leadership.js';
 import { RegularRead, watchKeys } from '../api/regular-read.js';
 import type { AccountNotices } from '../registry/account-notices.js';
-import { ACCOUNTS_POLL_MS } from './limits.js';
 import { ignoreReportedElsewhere, ignoreUntilRetry } from '../../base/expected-errors.js';
 
+/**
+ * A partition fetches changed accounts from partition 0 within this time, so that its copy is current when that one
+ * loses its leader.
+ */
+const ACCOUNTS_POLL_MS = 1000;
 const ACCOUNTS_KEY = `${partitionPrefix(0)}accounts`;
 
 /** The accounts at one revision, as partition 0 sends them to the others. */

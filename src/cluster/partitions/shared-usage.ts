@@ -8,8 +8,13 @@ import { repeatEvery } from '../../base/async/repeat-every.js';
 import type { OwnerId } from '../../metadata/index/schema/quota-row.js';
 import type { OwnerQuotas } from '../../engine/namespace/transactions/owner-quotas.js';
 import type { QuotaCount } from '../../engine/namespace/transactions/quotas.js';
-import { USAGE_CALLS_PER_POLL, USAGE_POLL_MS } from './limits.js';
 import { ignoreUntilRetry } from '../../base/expected-errors.js';
+
+/**
+ * A partition with owner quotas asks each other one for its usage this often. With many partitions it asks less often.
+ */
+const USAGE_POLL_MS = 1000;
+const USAGE_CALLS_PER_POLL = 16;
 
 /** The usage of each owner with a quota, in one partition. */
 export type PartitionUsage = ReadonlyMap<OwnerId, QuotaCount>;

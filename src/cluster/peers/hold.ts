@@ -4,7 +4,15 @@ import type { OperatingError } from '../../base/errors.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
 import { ClusterError, findClusterSummary } from '../../frontend/s3/api/partition.js';
 import type { ClusterView } from '../api/cluster-view.js';
-import { BACKOFF, HOLD_MS, NO_ETCD_MS, NO_LEADER_MS } from './limits.js';
+import { BACKOFF, NO_LEADER_MS } from './limits.js';
+
+/**
+ * The entire wait, which includes the time in which a leader finishes its requests or starts. Common S3 clients give up
+ * after 60 s.
+ */
+const HOLD_MS = 50_000;
+/** The wait while etcd does not answer. It outlasts an election among etcd's members. */
+const NO_ETCD_MS = 6000;
 
 /**
  * Returns the error for a request that cannot reach a leader. An S3 client learns only `what`, or the summary of the

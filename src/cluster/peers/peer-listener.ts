@@ -8,14 +8,7 @@ import { MessageStream } from '../../base/async/message-stream.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
-import {
-  FIRST_LINE_BYTES_MAX,
-  HANDSHAKE_MS,
-  HANDSHAKES_MAX,
-  KEEP_ALIVE_MS,
-  PEER_CONNECTIONS_MAX,
-  STRANGER_LOG_MS,
-} from './limits.js';
+import { FIRST_LINE_BYTES_MAX, HANDSHAKE_MS, KEEP_ALIVE_MS } from './limits.js';
 import { relay } from './relay.js';
 import {
   ACCEPTED,
@@ -27,6 +20,16 @@ import {
   TLS_OPTIONS,
 } from './wire.js';
 import { ignoreDisconnect } from '../../base/expected-errors.js';
+
+/** The connections that are not authenticated yet. Each takes about 64 KiB, and the oldest makes room for a new one. */
+const HANDSHAKES_MAX = 1024;
+/**
+ * All connections of one peer listener. An S3 request in flight needs one, and a node's partitions admit a few
+ * thousand.
+ */
+const PEER_CONNECTIONS_MAX = 16_384;
+/** The listener logs at most one refused stranger in this time. */
+const STRANGER_LOG_MS = 60_000;
 
 export interface PeerListenerOptions {
   readonly host: string;

@@ -7,15 +7,15 @@ import { MessageStream } from '../../base/async/message-stream.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { ClusterView, NodeAddress } from '../api/cluster-view.js';
 import { Hold } from './hold.js';
-import {
-  CUT_OFF_MS,
-  FIRST_LINE_BYTES_MAX,
-  FORMER_LEADER_MS,
-  HANDSHAKE_MS,
-  KEEP_ALIVE_MS,
-  STREAM_CHECK_MS,
-} from './limits.js';
+import { FIRST_LINE_BYTES_MAX, HANDSHAKE_MS, KEEP_ALIVE_MS } from './limits.js';
 import { ACCEPTED, connectLocally, PSK_IDENTITY, TLS_OPTIONS, type SocketOf } from './wire.js';
+
+/** The interval at which open streams are compared with the leaders. */
+const STREAM_CHECK_MS = 500;
+/** A node that has not reached etcd for this long may be cut off, and would never learn that a leader was replaced. */
+const CUT_OFF_MS = 15_000;
+/** The time for which a reader may still take what a former leader has sent. */
+const FORMER_LEADER_MS = 60_000;
 
 export interface PeersOptions {
   readonly view: ClusterView;

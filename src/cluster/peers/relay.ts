@@ -2,7 +2,9 @@
 import type { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
 import { ChunkQueue, freePiece } from '../../base/data/chunk-queue.js';
-import { RELAY_BYTES_MAX } from './limits.js';
+
+/** The listener stops reading one side of a stream while the other has not taken this much. */
+const RELAY_BYTES_MAX = 256 * 1024;
 
 /** Ends `to` after the last byte of `from`. What arrives once `to` has closed is dropped. */
 export function relay(from: Socket, to: Socket): void {

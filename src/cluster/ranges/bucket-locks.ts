@@ -1,6 +1,8 @@
 /** One lock for each bucket, which exists only while it is in use. */
 import { Mutex } from '../../base/async/mutex.js';
-import { LOCK_WAITERS_MAX } from './limits.js';
+
+/** The requests that may wait for one bucket's lock. */
+const LOCK_WAITERS_MAX = 1024;
 
 export class BucketLocks {
   readonly #locks = new Map<string, { readonly mutex: Mutex; users: number }>();

@@ -17,7 +17,6 @@ import type { PartitionLeadership } from '../api/leadership.js';
 import type { BucketMap } from '../partitions/bucket-map.js';
 import { keyCalls } from './key-server.js';
 import { Layouts } from './layouts.js';
-import { FOLLOW_MS, STEP_FILES } from './limits.js';
 import { RangeMember } from './member.js';
 import { movedBuckets } from './moved-buckets.js';
 import { Primary } from './primary.js';
@@ -25,6 +24,14 @@ import type { RangeCall, RangeCalls, RangeContext } from './protocol.js';
 import { wholeStore } from './whole-store.js';
 import { encodeRangeAnswer, decodeRangeAnswer, type RangeCallAnswer, type RangeQuestion } from './wire.js';
 import { ignoreUntilRetry } from '../../base/expected-errors.js';
+
+/** The files in one step of a move. Writes to their keys wait for the step, which takes well under a second. */
+const STEP_FILES = 500;
+/**
+ * A partition asks the primary of a split bucket this often for the settings and for the usage of its quota. A failed
+ * move resumes then.
+ */
+const FOLLOW_MS = 1000;
 
 export interface BucketRangesOptions {
   readonly dependencies: RangeDependencies;

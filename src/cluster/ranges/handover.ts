@@ -20,8 +20,13 @@ import type { OptionalFeature } from '../../data/disk/identity/features.js';
 import { listMovedExtents } from '../../engine/partitioning/ranges/records.js';
 import { SpanReader } from '../../engine/partitioning/ranges/span-reader.js';
 import { SpanRows } from '../../engine/partitioning/ranges/span-rows.js';
-import { OUTBOX_WAIT_MS } from './limits.js';
 import { localBucket, awaitCondition, type RangeContext, type RangeTransfer } from './protocol.js';
+
+/**
+ * The longest that a step waits for a copy to a replication target, and for the events of files that a mount has
+ * written.
+ */
+const OUTBOX_WAIT_MS = 10_000;
 
 /** The features that the rows of a key can need, apart from those of its bucket and its class. */
 const ROW_FEATURES: readonly OptionalFeature[] = ['locks', 'lost-data', 'outbox'];

@@ -7,9 +7,13 @@ import { listLayoutMembers } from '../../base/data/bucket-layout.js';
 import { refuse } from '../../base/errors.js';
 import type { Bucket } from '../../engine/namespace/api/object-store.js';
 import type { EventRow, EventOutbox } from '../../engine/namespace/api/outbox.js';
-import { LISTEN_EVENTS_MAX, LISTEN_IDLE_MS, LISTEN_POLL_MS } from './limits.js';
 import type { RangeContext } from './protocol.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
+
+/** A listener fetches the events of the other partitions this often. They keep this many for it, and for this long. */
+const LISTEN_POLL_MS = 200;
+const LISTEN_EVENTS_MAX = 10_000;
+const LISTEN_IDLE_MS = 10_000;
 
 /** Collects events for the listeners of other partitions. The outbox bounds their number. */
 export class RemoteListeners {

@@ -14,8 +14,13 @@ import { NOTHING, countedUsage, type QuotaCount } from '../../engine/namespace/t
 import { BucketLocks } from './bucket-locks.js';
 import { handOver } from './handover.js';
 import type { LayoutEntry } from './layouts.js';
-import { UPLOADS_WAIT_MS } from './limits.js';
 import { localBucket, awaitCondition, type MoveCalls, type RangeContext, type RangeTransfer } from './protocol.js';
+
+/**
+ * The longest that uploads which began before a move delay its end. Those that outlast it fail, and their clients
+ * repeat them.
+ */
+const UPLOADS_WAIT_MS = 180_000;
 
 type Argument<Name extends keyof MoveCalls> = Parameters<MoveCalls[Name]>[0];
 

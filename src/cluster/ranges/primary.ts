@@ -23,9 +23,11 @@ import { checkBackups } from './backup-check.js';
 import { BucketLocks } from './bucket-locks.js';
 import { nextToMove } from './handover.js';
 import type { LayoutEntry } from './layouts.js';
-import { RANGES_MAX } from './limits.js';
 import { checkDecided } from './member.js';
 import { localBucket, awaitCondition, type RangeContext } from './protocol.js';
+
+/** The ranges of one bucket. With the longest keys, its entry still fits in one request to etcd. */
+const RANGES_MAX = 100;
 
 export class Primary implements BucketSharing {
   /** Why the last step of a bucket's move has failed. */

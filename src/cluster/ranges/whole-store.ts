@@ -12,10 +12,15 @@ import { toBytes } from '../../engine/objects/keys.js';
 import { sendDraft } from '../../engine/partitioning/ranges/moved-drafts.js';
 import { remoteSource } from '../partitions/remote-source.js';
 import { KeyRouter } from './key-router.js';
-import { REMOTE_READERS_MAX } from './limits.js';
 import { wholeOutbox } from './listeners.js';
 import { joinObjects, joinUploads, joinVersions } from './listings.js';
 import type { OnBucket, RangeContext, SentDraft } from './protocol.js';
+
+/**
+ * The open readers of other partitions' keys, which bounds their ranges to 256 MiB. They are copies, and downloads that
+ * met a move.
+ */
+const REMOTE_READERS_MAX = 32;
 
 const on = ({ name, owner, requester }: api.Bucket): OnBucket => ({ bucket: { name, owner, requester } });
 

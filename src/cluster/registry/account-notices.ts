@@ -9,8 +9,13 @@
 import type { Clock } from '../../base/async/clock.js';
 import type { KeyValueStore } from '../api/key-value.js';
 import { ACCOUNTS_NOTICE_KEY } from '../api/keys.js';
-import { ACCOUNTS_TRUST_MS } from '../limits.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
+
+/**
+ * A leader whose log is in a further etcd asks the first etcd about the accounts at least this often. A change waits
+ * twice as long if a further etcd is down.
+ */
+export const ACCOUNTS_TRUST_MS = 1500;
 
 export class AccountNotices {
   #last: { readonly notice: number; readonly revision: number; readonly askedMs: number } | undefined;

@@ -7,9 +7,11 @@ import { refuse } from '../../base/errors.js';
 import type { OptionalFeature } from '../../data/disk/identity/features.js';
 import type { KeyValueStore } from '../api/key-value.js';
 import { NODES_PREFIX } from '../api/keys.js';
-import { REJOIN_SECONDS } from '../limits.js';
 import { decodeRegistryRecord, encodeRegistryRecord, nodeSchema } from './records.js';
 import type { ClusterRegistry } from './registry.js';
+
+/** After the loss of etcd, an operator is expected to join all nodes again within this time. */
+const REJOIN_SECONDS = 24 * 3600;
 
 /** Returns the nodes that lack a feature. A stopped node counts with the release that it last ran. */
 export function nodesWithout({ nodes, alive }: ClusterRegistry, feature: OptionalFeature): string[] {

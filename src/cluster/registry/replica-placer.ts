@@ -5,10 +5,17 @@
 import type { Clock } from '../../base/async/clock.js';
 import type { KeyValueStore } from '../api/key-value.js';
 import { PLACEMENT_KEY, ROLLBACK_KEY } from '../api/keys.js';
-import { FULL_NODE_REST_MS, NODE_GONE_MS } from '../limits.js';
 import { encodeRegistryRecord } from './records.js';
 import type { ClusterRegistry } from './registry.js';
 import { planReplicas, runningNodes } from './replica-plan.js';
+
+/** The replicas of a node move to others once it has been away for this long. Even a large server reboots in less. */
+export const NODE_GONE_MS = 15 * 60_000;
+/**
+ * A node whose disk was full gets no replica for this long, because the room may come only from the replicas that it
+ * has given up.
+ */
+export const FULL_NODE_REST_MS = 60 * 60_000;
 
 export class ReplicaPlacer {
   #awaySinceMs = new Map<string, number>();

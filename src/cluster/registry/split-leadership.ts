@@ -17,9 +17,11 @@ import { fenceKey, notedStampKey, partitionOfKey, stampKey } from '../api/keys.j
 import type { PartitionLeadership } from '../api/leadership.js';
 import { fencedLeadership, type LeadershipOptions } from '../etcd/fenced-leadership.js';
 import { listTouchedKeys, mixedKeys } from '../etcd/routed-store.js';
-import { STAMP_CHECK_MS } from '../limits.js';
 import { haltOperations, rollbackError } from './rollback.js';
 import { ignoreUntilRetry } from '../../base/expected-errors.js';
+
+/** A leader whose log is in a further etcd checks this often that the first one has not gone back in time. */
+const STAMP_CHECK_MS = 2000;
 
 type OpenLeadership = ReturnType<typeof fencedLeadership>;
 

@@ -3,7 +3,16 @@ import type { Cancel } from '../../base/async/clock.js';
 import { MessageStream } from '../../base/async/message-stream.js';
 import type { Peers } from '../peers/peers.js';
 import { LeaderConnection } from './leader-connection.js';
-import { GREETING_BYTES_MAX, GREETING_MS, IDLE_CONNECTION_MS, IDLE_CONNECTIONS_MAX } from './limits.js';
+
+/** The time for a server's greeting, which is its first action. */
+const GREETING_MS = 10_000;
+const GREETING_BYTES_MAX = 64;
+/**
+ * The idle connections that are kept for each partition. Opening another takes a handshake of about two milliseconds.
+ */
+const IDLE_CONNECTIONS_MAX = 256;
+/** An idle connection is closed after this time, well before the server would close it. */
+const IDLE_CONNECTION_MS = 30_000;
 
 export class ConnectionPool {
   /** For each partition, the idle connections with the time of their last use, oldest first. */

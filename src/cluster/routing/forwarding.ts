@@ -16,8 +16,15 @@ import type { Peers } from '../peers/peers.js';
 import type { ConnectionPool } from './connection-pool.js';
 import { DirectLink, type DirectTransfers } from './direct-link.js';
 import type { LeaderConnection, ResponseHead } from './leader-connection.js';
-import { READ_RESENDS_MAX, REDIRECTIONS_MAX } from './limits.js';
 import { ignoreDisconnect } from '../../base/expected-errors.js';
+
+/** A read is sent again at most this often after its leader has failed, since the read itself may be the cause. */
+const READ_RESENDS_MAX = 3;
+/**
+ * The redirections that are followed without a pause. More than one needs a bucket that was deleted and created
+ * meanwhile.
+ */
+const REDIRECTIONS_MAX = 3;
 
 /** A body that is read as the leader takes it. */
 export interface ForwardedBody {

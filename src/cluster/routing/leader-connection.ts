@@ -8,7 +8,9 @@ import type { Socket } from 'node:net';
 import { SocketReader } from '../../base/data/socket-reader.js';
 import { OperatingError } from '../../base/errors.js';
 import { KiB } from '../../base/limits.js';
-import { HEAD_BYTES_MAX } from './limits.js';
+
+/** The head of a response. The largest repeats a request's headers and an object's metadata. */
+const HEAD_BYTES_MAX = 256 * KiB;
 
 export interface ResponseHead {
   readonly status: number;

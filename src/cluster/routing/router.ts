@@ -5,6 +5,7 @@
 import { Buffer } from 'node:buffer';
 import type { IncomingMessage } from 'node:http';
 import { randomIdText } from '../../base/data/ids.js';
+import { KiB } from '../../base/limits.js';
 import type { RequestPeer } from '../../frontend/s3/api/caller.js';
 import type { Compat, S3Response } from '../../frontend/s3/api/exchange.js';
 import type { BodyBytes, S3Limits } from '../../frontend/s3/api/load.js';
@@ -30,7 +31,16 @@ import { ConnectionPool } from './connection-pool.js';
 import type { DirectTransfers } from './direct-link.js';
 import { Forwarding, type ForwardedRequest, type ForwardedBody } from './forwarding.js';
 import { RequestSlots, type RequestSlot } from './in-flight.js';
-import { ROUTER_GRACE_MS, SMALL_BODY_BYTES, UNVERIFIED_BODY_BYTES } from './limits.js';
+
+/** A body up to this size is read first and sent with its headers. A longer one costs a round trip, but no memory. */
+const SMALL_BODY_BYTES = 64 * KiB;
+/**
+ * The largest body that is read first and sent with its headers, on a connection that has had no verified request. All
+ * such connections share a few MiB.
+ */
+const UNVERIFIED_BODY_BYTES = 8 * KiB;
+/** The time that requests in progress get when the router closes. It covers a change of the leader. */
+const ROUTER_GRACE_MS = 20_000;
 
 export interface RouterOptions extends Omit<ListenerOptions, 'audit' | 'partition'> {
   /** The name under which BUCKET.NAME addresses a bucket. */

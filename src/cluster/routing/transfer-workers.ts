@@ -13,8 +13,20 @@ import { SILENCE_CHECK_MS } from '../../frontend/s3/workers/limits.js';
 import { openListener } from '../../frontend/s3/workers/listening-socket.js';
 import { type LaunchedWorker, SupervisedWorker } from '../../frontend/s3/workers/supervised-worker.js';
 import type { DirectTransfers, TransferSockets } from './direct-link.js';
-import { TRANSFER_PAUSE_MS, TRANSFER_WORKER_IDLE_MS, TRANSFERS_PER_WORKER_MAX } from './limits.js';
 import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
+
+/**
+ * Each transfer holds at least 1 MiB in its worker, which has buffers for this many. Further requests pass through the
+ * leader.
+ */
+const TRANSFERS_PER_WORKER_MAX = 128;
+/**
+ * No direct transfer is offered for this long after a transfer worker has failed, so one that cannot start costs
+ * little.
+ */
+export const TRANSFER_PAUSE_MS = 10_000;
+/** An idle transfer worker ends after this time. The next one takes about a second to start, and longer to warm up. */
+export const TRANSFER_WORKER_IDLE_MS = 300_000;
 
 /** What a transfer worker tells its node. */
 export interface NodeCalls {

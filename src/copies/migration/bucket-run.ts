@@ -18,7 +18,7 @@ import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
 import { LeftOut } from './download.js';
 import { compareHistories } from './history.js';
 import { KeyCopier } from './key-copier.js';
-import { COUNT_AFTER_MS, KEY_VERSIONS_MAX, KEYS_AT_A_TIME } from './limits.js';
+import { KEY_VERSIONS_MAX } from './limits.js';
 import { listsVersions, pairedKeys, sourceKeys, type KeyOnBothSides, type SourceBucket } from './listings.js';
 import { commonPolicy } from './policies.js';
 import { finishedMs, readMigrationRecord, updateRecord } from './record.js';
@@ -34,6 +34,11 @@ import { Refusal, type MigrationSource } from './source.js';
 import type { MigrationTally } from './tally.js';
 import { verifyCurrent } from './verification.js';
 import { ignoreOptionalStep } from '../../base/expected-errors.js';
+
+/** The keys of one bucket that are in progress. They hide the latency of the source. */
+const KEYS_AT_A_TIME = 32;
+/** A bucket that takes longer than this is counted by another listing, so that the progress has a total. */
+const COUNT_AFTER_MS = 5000;
 
 export interface BucketRunRequest {
   readonly bucket: string;

@@ -15,10 +15,14 @@ import { parseTimestamp } from '../../frontend/s3/protocol/timestamp.js';
 import type { XmlElement } from '../../frontend/s3/protocol/xml.js';
 import type { Checksum, Draft, ObjectLock, ObjectPart } from '../../engine/namespace/api/object-store.js';
 import { storedTags, type Mutable } from './history.js';
-import { MISSING_PARTS_MAX } from './limits.js';
 import { NULL_ID, childText, type SourceBucket, type SourceVersion } from './listings.js';
 import { responseEtag, responseHeader, Refusal, type SourceRequest } from './source.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
+
+/**
+ * The search for an object's parts ends after this many numbers that it lacks. The object is then read in one piece.
+ */
+const MISSING_PARTS_MAX = 100;
 
 /** The error for an item that cannot be migrated, by this run or any later one. */
 export class LeftOut extends OperatingError {

@@ -10,10 +10,12 @@ import { parseTimestamp } from '../../frontend/s3/protocol/timestamp.js';
 import type { XmlElement } from '../../frontend/s3/protocol/xml.js';
 import type { Bucket, ListedVersion, ObjectStore, VersionListing } from '../../engine/namespace/api/object-store.js';
 import { parseVersionId } from '../../engine/namespace/api/version-ids.js';
-import { KEY_VERSIONS_MAX, PAGE_ENTRIES, RUNS_MAX, SHORT_PAGE_ENTRIES } from './limits.js';
+import { KEY_VERSIONS_MAX, PAGE_ENTRIES, RUNS_MAX } from './limits.js';
 import { responseEtag, responseHeader, ifAbsent, Refusal, type SourceRequest, type MigrationSource } from './source.js';
 import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
+/** A page of this length fits the limits of the XML parser, even with the longest keys. */
+const SHORT_PAGE_ENTRIES = 200;
 /** The id that S3 gives a version that was written without versioning. */
 export const NULL_ID = 'null';
 const PROBES_AT_ONCE = 8;

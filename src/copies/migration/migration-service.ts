@@ -12,19 +12,25 @@ import { toMs } from '../../engine/namespace/api/locks.js';
 import type { Pool } from '../../pool/pool.js';
 import type { SourceAccess } from './access.js';
 import type { BucketRun, BucketRunRequest } from './bucket-run.js';
-import {
-  BUCKETS_AT_A_TIME,
-  FIRST_RETRY_PAUSES_MS,
-  LARGE_AT_A_TIME,
-  PROBLEMS_MAX,
-  RETRY_PAUSES_MS,
-  RUNS_MAX,
-} from './limits.js';
+import { LARGE_AT_A_TIME, RETRY_PAUSES_MS, RUNS_MAX } from './limits.js';
 import { finishedMs, readMigrationRecord, updateRecord } from './record.js';
 import { isMigrationRunning } from './progress.js';
 import type { Migration, MigrationProblem } from './reports.js';
 import { MigrationTally } from './tally.js';
 import { ignoreUntilRetry } from '../../base/expected-errors.js';
+
+/**
+ * The buckets that are migrated concurrently. With two, the small objects of one bucket and the large ones of another
+ * fill each other's pauses.
+ */
+const BUCKETS_AT_A_TIME = 2;
+/** The problems that a daemon keeps for all buckets together. Further ones are only counted. */
+const PROBLEMS_MAX = 20_000;
+/**
+ * The shorter pauses for the first requests to a source. A command waits for the first requests, and a wrong address
+ * should fail soon.
+ */
+const FIRST_RETRY_PAUSES_MS = [200] as const;
 
 export interface MigrationOptions {
   readonly pool: Pool;

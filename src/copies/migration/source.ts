@@ -16,9 +16,16 @@ import { plainAttempt } from '../../data/disk/s3/requests.js';
 import { XML_BYTES_MAX } from '../../frontend/s3/protocol/limits.js';
 import { readXml, type XmlElement } from '../../frontend/s3/protocol/xml.js';
 import { renewedKeys, type SourceAccess } from './access.js';
-import { HEADER_BYTES_MAX, REASON_CHARACTERS_MAX, REDIRECTS_MAX, RETRY_PAUSES_MS, SILENCE_MS } from './limits.js';
+import { REASON_CHARACTERS_MAX, RETRY_PAUSES_MS } from './limits.js';
 import { redirected } from './redirects.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
+
+/** A request may be sent to another endpoint, and learn only there for which region it must be signed. */
+const REDIRECTS_MAX = 3;
+/** A source that is silent for this long has lost the request. */
+const SILENCE_MS = 60_000;
+/** The limit on the headers of a response. An object's metadata may be far larger than Node allows by default. */
+const HEADER_BYTES_MAX = 128 * 1024;
 
 export interface SourceRequest {
   readonly method?: 'HEAD';

@@ -1,7 +1,10 @@
 /** The figures and the problems of one run of one bucket. */
 import { shortDigest } from '../../engine/namespace/api/migration-marks.js';
-import { EXPLAINED_KEYS_MAX, REASON_CHARACTERS_MAX } from './limits.js';
+import { REASON_CHARACTERS_MAX } from './limits.js';
 import type { Migration, MigrationProblem } from './reports.js';
+
+/** The keys that a run remembers as different for a listed reason. Further ones are only counted. */
+const EXPLAINED_KEYS_MAX = 200_000;
 
 export class MigrationTally {
   readonly problems: MigrationProblem[] = [];

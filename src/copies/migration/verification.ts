@@ -7,10 +7,12 @@ import { asOperatingError, refuse } from '../../base/errors.js';
 import { readMigrationMark } from '../../engine/namespace/api/migration-marks.js';
 import type { Bucket, ObjectStore } from '../../engine/namespace/api/object-store.js';
 import type { KeyCopier } from './key-copier.js';
-import { SECOND_PAGE_ENTRIES } from './limits.js';
 import { etagAtSource, pairedKeys, sourceKeys, type KeyOnBothSides, type SourceBucket } from './listings.js';
 import { Refusal } from './source.js';
 import type { MigrationTally } from './tally.js';
+
+/** The listing that verifies a bucket has pages of another length, so a fault at the end of a page does not repeat. */
+const SECOND_PAGE_ENTRIES = 997;
 
 async function differenceOf(
   from: SourceBucket,

@@ -8,7 +8,9 @@ import { refuse } from '../../base/errors.js';
 import { normaliseStoreAddress, parseStoreAddress } from '../../data/disk/s3/address.js';
 import type { TargetRow } from '../../engine/namespace/api/outbox.js';
 import { credentialsSchema } from '../backup/common/definitions.js';
-import { BATCH_MAX } from './limits.js';
+
+/** A request to a webhook carries at most this many events. */
+const BATCH_MAX = 1000;
 
 const short = v.pipe(text, v.nonEmpty(), v.maxLength(8192));
 

@@ -14,19 +14,31 @@ import type { Task } from '../../base/tasks/task.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import type { EventRow } from '../../engine/namespace/api/outbox.js';
 import type { TargetQueues } from '../../engine/objects/outbox/target-queues.js';
-import {
-  DURABLE_WAIT_MS,
-  MESSAGE_CHARACTERS_MAX,
-  RETRY_MS,
-  RETRY_MS_MAX,
-  RETRY_ROUNDS,
-  TICK_MS,
-  TRIM_MS,
-  WINDOW_EVENTS,
-} from './limits.js';
+import { MESSAGE_CHARACTERS_MAX } from './limits.js';
 import type { EventSender } from './sender.js';
 import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
+/**
+ * The events of a target that are in memory. One that keeps failing holds up the queue once this many have passed it.
+ */
+const WINDOW_EVENTS = 4096;
+/** A queue with events is read this often, so that a busy one is read in batches. */
+export const TICK_MS = 25;
+/**
+ * Delivered events are deleted this often. A crash repeats those of this time, and a power cut those of one more
+ * second.
+ */
+export const TRIM_MS = 250;
+/** An S3 request makes its event durable itself. The events of the mount wait this long, and then ask for a sync. */
+const DURABLE_WAIT_MS = 200;
+/** The pause after a failure begins with the first of these, and doubles up to the second. */
+const RETRY_MS = 500;
+export const RETRY_MS_MAX = 30_000;
+/**
+ * Each failed event is tried again within this many pauses. A dead target therefore gets at most 256 repeated requests
+ * in one.
+ */
+const RETRY_ROUNDS = 16;
 /** One step reads this many rows, which take about a millisecond. */
 const READ_ROWS = 512;
 const RETRY = { firstMs: RETRY_MS, maxMs: RETRY_MS_MAX };

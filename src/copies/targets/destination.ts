@@ -7,6 +7,7 @@ import { setMaxListeners } from 'node:events';
 import type { Clock } from '../../base/async/clock.js';
 import { computeMd5 } from '../../base/crypto/md5.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
+import { MiB } from '../../base/limits.js';
 import { readBody } from '../../base/net/http.js';
 import { sha256 } from '../../base/net/signing.js';
 import { retry } from '../../base/tasks/backoff.js';
@@ -37,10 +38,17 @@ import type { Lack } from '../../metadata/index/schema/outbox-rows.js';
 import { toMs } from '../../engine/namespace/api/locks.js';
 import type { ObjectInfo, ObjectReader } from '../../engine/namespace/api/object-store.js';
 import { type ReplicatedObject, copyLock, copyTags, inForce, isUnsupportedByTarget, MODES } from './copy-settings.js';
-import { COMPLETION_SILENCE_MS, PART_ATTEMPTS_MAX, PART_BACKOFF, PART_BYTES, PARTS_MAX, SILENCE_MS } from './limits.js';
+import { COMPLETION_SILENCE_MS, SILENCE_MS } from './limits.js';
 import { Watchdog } from './sender.js';
 import { StreamedBody } from './streamed-body.js';
 import { ignoreInCleanup } from '../../base/expected-errors.js';
+
+/** A file that the mount has written is copied in parts of this size, or larger ones if it would have too many. */
+const PART_BYTES = 64 * MiB;
+const PARTS_MAX = 10_000;
+/** A part is sent this often before the whole copy starts again. */
+const PART_ATTEMPTS_MAX = 4;
+const PART_BACKOFF = { firstMs: 500, maxMs: 1500 };
 
 type Headers = Readonly<Record<string, string>>;
 

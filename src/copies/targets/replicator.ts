@@ -17,12 +17,18 @@ import {
 } from '../../engine/namespace/api/outbox.js';
 import type { TargetQueues, VersionName } from '../../engine/objects/outbox/target-queues.js';
 import { type ReplicationDestination, VersionFailure } from './destination.js';
-import { MESSAGE_CHARACTERS_MAX, NEWER_VERSIONS, SCAN_VERSIONS } from './limits.js';
+import { MESSAGE_CHARACTERS_MAX, SCAN_VERSIONS } from './limits.js';
 import { lacksCopy } from './scan.js';
 import type { EventSender } from './sender.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
 import { actingAsOwner } from '../../engine/objects/file-access.js';
 import { isFileForbidden } from '../../engine/namespace/api/object-store.js';
+
+/**
+ * A copy of an older version looks at this many of the key's newest, to find the one that must stay current at the
+ * target.
+ */
+const NEWER_VERSIONS = 16;
 
 /** With these, a server refuses one version rather than all. */
 const REFUSALS: ReadonlySet<number | undefined> = new Set([400, 409, 411, 413, 414, 431, 501]);

@@ -15,11 +15,16 @@ import { noSuchTarget, type TargetQueues } from '../../engine/objects/outbox/tar
 import type { Pool } from '../../pool/pool.js';
 import { type TargetAccess, checkTargetName, describeAccess, parseAccess } from './access.js';
 import { TargetDelivery } from './delivery.js';
-import { PARALLEL } from './limits.js';
 import { scanStep } from './scan.js';
 import type { EventSender } from './sender.js';
 import type { TargetReport } from './target-report.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
+
+/**
+ * The requests to a webhook, the batches of messages to NATS, and the copies to an S3 server that are in progress at a
+ * time.
+ */
+const PARALLEL = { webhook: 16, nats: 4, s3: 8 } as const;
 
 export interface TargetServiceOptions {
   readonly pool: Pick<Pool, 'namespace' | 'index' | 'secrets'>;

@@ -25,24 +25,36 @@ import { SUPERBLOCK_FILE } from './identity/superblock.js';
 import { dropCache } from './device/media.js';
 import { ReserveFile } from './device/reserve-file.js';
 import { tryWriting } from './device/trial.js';
-import {
-  DISK_IDLE_MS,
-  DISK_PROBE_INTERVAL_MS,
-  DISK_RETRY_MS_MAX,
-  DISK_STALL_MS,
-  DISK_STEADY_MS,
-  DISK_SUSPECT_MS,
-  DISK_SUSPICION_MS,
-  IDLE_PROBE_INTERVAL_MS,
-  LATE_RETRY_MS_MAX,
-  LATE_STEADY_MS,
-  STORE_PROBE_INTERVAL_MS,
-  STORE_RETRY_MS,
-} from './limits.js';
+import { DISK_PROBE_INTERVAL_MS, DISK_STALL_MS } from './limits.js';
 import { isStoreAddress } from './identity/disk-opener.js';
 import { diskError } from './device/disk-error.js';
 import { ignoreInCleanup } from '../../base/expected-errors.js';
 
+/** A disk that timed out is retried after 1 s, 2 s, 4 s and so on up to this, so that a slow disk does not flap. */
+const LATE_RETRY_MS_MAX = 300_000;
+/** The retry delay after a timeout returns to 1 s once the disk has stayed online this long. */
+const LATE_STEADY_MS = 600_000;
+/** The probe interval for an online disk that has had no read and no write for DISK_IDLE_MS. */
+const IDLE_PROBE_INTERVAL_MS = 5_000;
+const DISK_IDLE_MS = 10_000;
+/** A disk that failed is retried after 1 s, 2 s, 4 s and so on up to this, so that a dying disk does not flap. */
+const DISK_RETRY_MS_MAX = 30_000;
+/**
+ * A store that cannot be opened is tried this often, however long the outage lasts. The attempts hold up no read or
+ * write.
+ */
+const STORE_RETRY_MS = 3000;
+/** The retry delay after other failures returns to 1 s once the disk has stayed online this long. */
+const DISK_STEADY_MS = 60_000;
+/** A probe that takes longer makes its disk suspect. A disk that is merely busy answers within this time. */
+const DISK_SUSPECT_MS = 2_000;
+/** A disk stays suspect for this long after a call on it failed. */
+const DISK_SUSPICION_MS = 10_000;
+/**
+ * How often a store is probed. Each probe is a request that a provider may bill, and failed I/O reveals an outage
+ * sooner.
+ */
+export const STORE_PROBE_INTERVAL_MS = 5_000;
 /** A probe may wait behind queued calls, each of which may take DISK_STALL_MS before the disk itself gives up. */
 const PROBE_LIMIT_MS = 2 * DISK_STALL_MS;
 const absentCodes: ReadonlySet<ErrnoName> = new Set(['ENOENT', 'ENOTDIR', 'ESTALE']);

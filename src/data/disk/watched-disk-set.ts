@@ -23,8 +23,11 @@ import { isNewer, type PoolMember, type Membership } from './identity/membership
 import { MembershipWriter, type Fence } from './identity/membership-writer.js';
 import { readSuperblock, updateSuperblock } from './identity/superblock-file.js';
 import type { Superblock } from './identity/superblock.js';
-import { DISK_PROBE_INTERVAL_MS, DISK_SEARCH_INTERVAL_MS } from './limits.js';
+import { DISK_PROBE_INTERVAL_MS } from './limits.js';
 import { directoryError } from './device/disk-error.js';
+
+/** How often the other known directories are searched for absent disks. */
+const DISK_SEARCH_INTERVAL_MS = 5_000;
 
 export interface WatchedDiskSetOptions {
   readonly opener: DiskOpener;

@@ -13,6 +13,7 @@ import {
   COMMIT_INLINE_BYTES_MAX,
   FRAME_BYTES,
   STORES_IN_FLIGHT_MAX,
+  MiB,
 } from '../../base/limits.js';
 import type { Location } from '../../base/data/location.js';
 import { Semaphore } from '../../base/async/semaphore.js';
@@ -55,9 +56,16 @@ import { Encoder, type Encoded } from './codec/encoder.js';
 import { StoredBuffers } from './codec/stored-buffers.js';
 import { Syncer } from './operations/sync.js';
 import { VoterSpace } from './disks/voter-space.js';
-import { UNSYNCED_BYTES_MAX, REBUILD_BYTES_MAX } from './limits.js';
 import { Decoder } from './operations/decoder.js';
 import { Writer, type Fill } from './operations/writer.js';
+
+/** A store waits for a sync when this much data is written but not yet synced. */
+export const UNSYNCED_BYTES_MAX = 256 * MiB;
+/**
+ * The native memory of concurrent rebuilds: four 8 MiB blobs of a 4+2 code, so that some are read while others are
+ * written.
+ */
+const REBUILD_BYTES_MAX = 48 * MiB;
 
 export type { StorageOptions } from './disks/pool.js';
 

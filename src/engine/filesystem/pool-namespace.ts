@@ -38,10 +38,12 @@ import { readPlacementPage, type Placement } from '../namespace/read/placement.j
 import type { ReadResult } from '../namespace/read/reader.js';
 import type { QuotaLimits } from '../namespace/tree/quota-keeper.js';
 import { clearDeadSessions, finishCuts, hasRemoteMounts, initialiseNamespace, newRoot } from '../namespace/recovery.js';
-import { REOPEN_MS } from '../namespace/limits.js';
 import { buildStatfs } from '../namespace/content/space.js';
 import { PublicComponents } from './public-components.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
+
+/** The mounts on the nodes of a cluster have this long to open their files again on a new leader. */
+const REOPEN_MS = 30_000;
 
 /** The namespace's current figures, for the status report and tests. */
 export interface NamespaceStatus extends Counters {

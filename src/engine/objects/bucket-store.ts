@@ -4,7 +4,7 @@ import { count, text } from '../../base/data/schemas.js';
 import type { Clock, Time } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
 import { KeyReader } from '../../metadata/index/kv/keys.js';
-import { CHANGE_STEP_ROWS } from '../../base/limits.js';
+import { CHANGE_STEP_ROWS, MiB } from '../../base/limits.js';
 import { deletedUserKey } from '../../metadata/index/schema/account-rows.js';
 import { bucketKey, encodeBucket, layoutKey } from '../../metadata/index/schema/bucket-rows.js';
 import { decodeDirent } from '../../metadata/index/schema/dirent-row.js';
@@ -26,7 +26,6 @@ import {
 } from '../namespace/api/object-store.js';
 import { REPLICATION_SETTING } from '../namespace/api/outbox.js';
 import { BUCKET_SETTINGS_BYTES_MAX, BUCKETS_MAX } from '../namespace/limits.js';
-import { BUCKET_SETTINGS_CHARS, EMPTY_DIRECTORIES_MAX, SMALL_SETTING_CHARS } from './limits.js';
 import { exemptFromLocks, mayRemoveDirectory } from '../namespace/transactions/lock-changes.js';
 import type { MetadataStore } from '../namespace/transactions/metadata-store.js';
 import type { MetadataTransaction } from '../namespace/transactions/metadata-transaction.js';
@@ -46,6 +45,22 @@ import { withVersioning } from './versioning-rules.js';
 import { ignoreInCleanup } from '../../base/expected-errors.js';
 import { markRevocation } from '../../metadata/index/schema/revocation-rows.js';
 import { checkBucketName } from './keys.js';
+
+/**
+ * The settings of many buckets together. Without these limits, any user who may create buckets could fill the daemon's
+ * heap.
+ */
+export const BUCKET_SETTINGS_CHARS = { ofOwner: 2 * MiB, ofPool: 16 * MiB } as const;
+/**
+ * A setting up to this size does not count toward BUCKET_SETTINGS_CHARS, so that an owner at the limit cannot prevent
+ * `bucket set --private`.
+ */
+const SMALL_SETTING_CHARS = 100;
+/**
+ * The most empty directories that are removed with their bucket. They go in one transaction, which holds up all other
+ * changes.
+ */
+const EMPTY_DIRECTORIES_MAX = 1000;
 
 export interface BucketStoreOptions {
   readonly metadataStore: MetadataStore;

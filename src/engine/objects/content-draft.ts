@@ -11,7 +11,7 @@ import type { NamespaceDependencies } from '../namespace/dependencies.js';
 import { assert } from '../../base/assert.js';
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, refuse, OperatingError } from '../../base/errors.js';
-import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../base/limits.js';
+import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS, MiB } from '../../base/limits.js';
 import { keyAfter } from '../../metadata/index/kv/keys.js';
 import { inodeStorageClass, withClass } from '../../metadata/index/schema/class-rows.js';
 import { sliceExtent, type Extent } from '../../metadata/index/schema/extent-row.js';
@@ -35,7 +35,6 @@ import { S_IFREG } from '../namespace/api/modes.js';
 import type { Draft, ObjectReader, OwnDraft, FileOwner } from '../namespace/api/object-store.js';
 import { extentsToCopy } from '../namespace/files/ranges.js';
 import type { ActiveInode } from '../namespace/inodes/active-inode.js';
-import { OBJECT_DIRECT_BYTES_MIN } from './limits.js';
 import type { MetadataTransaction } from '../namespace/transactions/metadata-transaction.js';
 import type { WriteBack } from '../namespace/write/write-back.js';
 import type { DraftBuffers } from './draft-buffers.js';
@@ -43,6 +42,12 @@ import { summariseObject } from './key-lookup.js';
 import { OpenObject } from './open-object.js';
 import type { SharedBlobs, SmallObject } from './shared-blobs.js';
 import { ignoreUntilRetry } from '../../base/expected-errors.js';
+
+/**
+ * An upload bypasses the page cache from the blob with which it reaches this size. It ends with a sync, so the cache
+ * only adds a copy.
+ */
+const OBJECT_DIRECT_BYTES_MIN = 4 * MiB;
 
 export interface DraftOptions extends Pick<
   NamespaceDependencies,

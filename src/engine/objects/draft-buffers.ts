@@ -6,10 +6,14 @@ import { BufferPool, type BufferMemory, type BufferRest } from '../../base/data/
 import { OwnCounts, type Counts } from '../../base/data/counts.js';
 import { refuse } from '../../base/errors.js';
 import { must } from '../../base/assert.js';
-import { DRAFT_BLOBS_IN_MEMORY } from './limits.js';
 import type { DraftSizes } from '../namespace/api/draft-sizes.js';
 import { DRAFTS_MAX } from '../namespace/limits.js';
 
+/**
+ * The buffers of uploads may always take as much memory as this many full blobs. Beyond their limit, each upload gets
+ * an eighth of a blob.
+ */
+const DRAFT_BLOBS_IN_MEMORY = 12;
 /** Each size is this fraction of a full blob. */
 const FRACTIONS = [8, 4, 2, 1];
 /** Each pool of smaller buffers keeps free buffers for this many full blobs. */

@@ -11,7 +11,6 @@ import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { Task } from '../../base/tasks/task.js';
 import type { Ino } from '../namespace/api/namespace.js';
 import type { Bucket } from '../namespace/api/object-store.js';
-import { FREED_NAMES_MAX, KEY_MOVE_DELAY_MS } from './limits.js';
 import { direntName } from '../namespace/transactions/metadata-transaction.js';
 import { findBucketPath } from './key-places.js';
 import { findFreePath, type KeyTree } from './key-tree.js';
@@ -19,6 +18,16 @@ import { KeyWalker } from './key-walker.js';
 import { ESCAPED_KEYS_DIRECTORY, pastPrefix } from './keys.js';
 import type { ObjectChanges } from './object-changes.js';
 import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
+
+/**
+ * A key moves from `.s3-keys` this long after the mount has freed its path. A program that replaces a file has reused
+ * the name by then.
+ */
+const KEY_MOVE_DELAY_MS = 1000;
+/**
+ * The removed names that wait for a key to move there from `.s3-keys`. After more removals, all escaped keys are tried.
+ */
+const FREED_NAMES_MAX = 4096;
 
 /** A lock, a quota or a binding that cannot update the kernel's caches keeps a key where it is. */
 const REFUSALS: ReadonlySet<ErrnoName> = new Set(['EPERM', 'EDQUOT', 'EROFS', 'ENOENT']);

@@ -1,6 +1,6 @@
 /** Stores an object's metadata as extended attributes of its file, so that the mount shows it and `cp -a` copies it. */
 import { Buffer } from 'node:buffer';
-import { NAME_BYTES_MAX } from '../../base/limits.js';
+import { NAME_BYTES_MAX, KiB } from '../../base/limits.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import { prefixEnd } from '../../metadata/index/kv/keys.js';
 import { pages } from '../../metadata/index/kv/pages.js';
@@ -8,9 +8,11 @@ import { decodeBytes, encodeBytes } from '../../metadata/index/schema/dirent-row
 import { changedInode, INODE_HAS_XATTRS, type InodeRow } from '../../metadata/index/schema/inode-row.js';
 import { parseXattrKey, xattrKey, xattrRange } from '../../metadata/index/schema/tables.js';
 import { ACL_ENTRY, ObjectError, S3_ACL_XATTR, type Metadata } from '../namespace/api/object-store.js';
-import { METADATA_BYTES_MAX } from './limits.js';
 import { CONTENT_METADATA, METADATA_PREFIX as PREFIX } from '../namespace/api/content-metadata.js';
 import type { MetadataTransaction } from '../namespace/transactions/metadata-transaction.js';
+
+/** The content headers, user metadata and tags of one object. */
+export const METADATA_BYTES_MAX = 48 * KiB;
 
 /** Returns true for an extended attribute that belongs to the object, and not to its file. */
 export const isMetadata = (name: string): boolean => name.startsWith(PREFIX) || name === S3_ACL_XATTR;

@@ -25,7 +25,6 @@ import { sameTime } from '../namespace/api/file-times.js';
 import { isDirectory, isRegular, S_IFREG } from '../namespace/api/modes.js';
 import type { Ino } from '../namespace/api/namespace.js';
 import type { Bucket } from '../namespace/api/object-store.js';
-import { NEW_FILES_MAX, VERSION_COPY_ATTEMPTS_MAX } from './limits.js';
 import type { MetadataTransaction } from '../namespace/transactions/metadata-transaction.js';
 import { ContentDraft, type DraftOptions } from './content-draft.js';
 import {
@@ -49,6 +48,17 @@ import {
 import { ESCAPED_KEYS_DIRECTORY, isText } from './keys.js';
 import { withSoftRetention } from './versioning-rules.js';
 import { ignoreUntilRetry } from '../../base/expected-errors.js';
+
+/**
+ * The new files in versioned buckets that are remembered as possibly temporary. A file that was forgotten leaves one
+ * more version.
+ */
+const NEW_FILES_MAX = 16_384;
+/**
+ * How often a file is copied for one transaction that must keep its version. Each further copy needs a concurrent
+ * change of the file.
+ */
+const VERSION_COPY_ATTEMPTS_MAX = 64;
 
 /** Abandons a transaction until there is a copy of this file. */
 class CopyNeeded extends OperatingError {

@@ -33,7 +33,6 @@ import { toMs } from '../namespace/api/locks.js';
 import type { Ino } from '../namespace/api/namespace.js';
 import { ObjectError } from '../namespace/api/object-store.js';
 import type * as api from '../namespace/api/object-store.js';
-import { PARTS_REMOVED_AT_A_TIME } from './limits.js';
 import type { MetadataTransaction } from '../namespace/transactions/metadata-transaction.js';
 import type { Directories } from '../namespace/tree/directories.js';
 import { ContentDraft, sealed, type DraftOptions } from './content-draft.js';
@@ -46,6 +45,9 @@ import { checkMetadataSize } from './metadata.js';
 import type { ObjectChanges } from './object-changes.js';
 import { sumUploadParts, UPLOAD_ROWS, UploadCensus } from './upload-census.js';
 import { checkedLock } from './versioning-rules.js';
+
+/** The parts that one transaction removes. Each may drop CHANGE_STEP_ROWS extents. */
+const PARTS_REMOVED_AT_A_TIME = 32;
 
 export interface MultipartOptions extends DraftOptions {
   readonly clock: Clock;

@@ -8,7 +8,7 @@ import type { NamespaceDependencies } from '../namespace/dependencies.js';
 import type { Clock } from '../../base/async/clock.js';
 import type { BlobId } from '../../base/data/ids.js';
 import { refuse } from '../../base/errors.js';
-import { MiB } from '../../base/limits.js';
+import { MiB, KiB } from '../../base/limits.js';
 import { decodeLocationRow } from '../../metadata/index/schema/blob-rows.js';
 import { sliceExtent, type Extent } from '../../metadata/index/schema/extent-row.js';
 import type { InodeRow } from '../../metadata/index/schema/inode-row.js';
@@ -27,17 +27,21 @@ import {
 } from '../namespace/api/object-store.js';
 import { extentOfRow } from '../namespace/content/content.js';
 import type { ActiveInode } from '../namespace/inodes/active-inode.js';
-import {
-  OBJECT_EXTENTS_MAX,
-  OBJECT_INLINE_BYTES_MAX,
-  OBJECT_FULL_PIECES_MAX,
-  OBJECT_SMALL_PIECE_BYTES,
-} from './limits.js';
 import { DirectRange, type RangeSource } from '../namespace/read/direct-range.js';
 import { BlobGone, type Fetched, type FetchHint } from '../namespace/read/fetcher.js';
 import { LocatedRange } from '../namespace/read/located-range.js';
 import { ignoreOptionalStep, ignoreUntilRetry } from '../../base/expected-errors.js';
 
+/**
+ * A reader of objects holds one piece while its client takes it. Only this many readers get full pieces, and the others
+ * small ones.
+ */
+export const OBJECT_FULL_PIECES_MAX = 48;
+export const OBJECT_SMALL_PIECE_BYTES = 64 * KiB;
+/** The extents that a reader of an object pins in advance, at about 100 bytes each. As full blobs they cover 64 GiB. */
+const OBJECT_EXTENTS_MAX = 8192;
+/** The inline data among those extents. */
+const OBJECT_INLINE_BYTES_MAX = 1 * MiB;
 const PIECE_BYTES = 1 * MiB;
 const ZEROS = Buffer.alloc(PIECE_BYTES);
 /** The extents that are read under the lock at a time. Inline ones may take 128 KiB each. */

@@ -9,8 +9,15 @@ import { allSettled } from '../../base/errors.js';
 import type { Storage } from '../../data/storage/api/storage.js';
 import type { NamespaceDependencies } from '../namespace/dependencies.js';
 import type { MetadataTransaction } from '../namespace/transactions/metadata-transaction.js';
-import { SHARED_BLOB_OBJECTS_MAX, SHARED_BLOB_WAIT_MS, SHARED_BLOBS_IN_FLIGHT, SHARED_OBJECT_SHARE } from './limits.js';
 import { ignoreOptionalStep } from '../../base/expected-errors.js';
+
+/** On stores, an object of up to this share of a blob may share its blob with others. */
+const SHARED_OBJECT_SHARE = 1 / 16;
+/** The objects in such a blob. One transaction creates the inodes of all. */
+const SHARED_BLOB_OBJECTS_MAX = 32;
+/** Objects wait while this many of those blobs are being written, but at most for this time. */
+const SHARED_BLOBS_IN_FLIGHT = 2;
+const SHARED_BLOB_WAIT_MS = 250;
 
 export interface SharedBlobsOptions extends Pick<NamespaceDependencies, 'metadataStore' | 'writer'> {
   readonly storage: Pick<Storage, 'blobBytesMax' | 'hasStores'>;

@@ -4,7 +4,11 @@
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
-import { CONTROL_CONNECTIONS_MAX, CONTROL_IDLE_MS } from './api/limits.js';
+
+/** The most control connections of all sessions. Each serves a paged task, and holds one page. */
+const CONTROL_CONNECTIONS_MAX = 32;
+/** A paged task ends if its browser has gone. A hidden tab may run its timers only once a minute. */
+const CONTROL_IDLE_MS = 120_000;
 
 interface Connection {
   readonly aborter: AbortController;

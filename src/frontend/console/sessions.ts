@@ -8,11 +8,21 @@ import { WEB_TOKEN_CHARS_MAX } from '../s3/sso/limits.js';
 import { hasRights, isAdministrator, describePerson, personToUser } from '../s3/sso/persons.js';
 import { presentProvider, webIdentity, type WebDirectory } from '../s3/sso/web-session.js';
 import { issueWebToken, newTemporaryKeyId, type WebToken } from '../s3/sso/web-token.js';
-import { LINK_SECONDS, LINKS_MAX, OWNER_SESSIONS_MAX, SESSION_SECONDS, SESSIONS_MAX } from './api/limits.js';
+import { LINK_SECONDS, SESSION_SECONDS } from './api/limits.js';
 import type { SignInRequest, SsoReturn } from './api/messages.js';
 import type { LocalUser, ConsoleSession } from './api/route.js';
 import { digestSecret, newSecret } from './api/secrets.js';
 import type { OperatorPassword } from './api/server.js';
+
+/** The most unused sign-in links. A new link replaces the oldest. */
+export const LINKS_MAX = 32;
+/**
+ * The most sessions of the operator, or of one access key. A new session replaces the oldest of the same owner, so that
+ * nobody can end the sessions of others.
+ */
+export const OWNER_SESSIONS_MAX = 16;
+/** The most sessions in all. Further users are refused. The operator never is. */
+const SESSIONS_MAX = 4096;
 
 /** A session as the server keeps it, with its expiry and what verifies its secrets. */
 export interface OpenSession extends ConsoleSession {

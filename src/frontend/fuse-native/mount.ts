@@ -16,13 +16,18 @@ import { MOUNT_SUBTYPE, listMountsAtPath, currentMountPath, type MountEntry } fr
 import { removeMount, usableMountpoint, usableSource } from '../fuse/mountpoint.js';
 import { mayMount } from '../fuse/stale-mount.js';
 import type { KernelConnection, Mount, MountRequest, MountStats, OperationStats } from '../api/mount.js';
-import { NATIVE_END_INTERVAL_MS, NATIVE_END_SOON_MS, NATIVE_OPTION_BYTES_MAX } from '../limits.js';
 import { loadLibrary } from './library.js';
 import { OpenFiles } from './open-files.js';
 import { Paths } from './paths.js';
 import { Server } from './server.js';
 import { ignoreInCleanup } from '../../base/expected-errors.js';
 
+/** The size of fuse-native's buffer for libfuse options. The package would truncate a longer string. */
+const NATIVE_OPTION_BYTES_MAX = 1023;
+/** fuse-native does not report the end of a mount, so the binding checks for it at this interval. */
+const NATIVE_END_INTERVAL_MS = 500;
+/** The interval of that check during an unmount. */
+const NATIVE_END_SOON_MS = 10;
 const DEVICE = '/dev/fuse';
 const DESCRIPTORS = '/proc/self/fd';
 

@@ -10,8 +10,13 @@
 import { LRUCache } from 'lru-cache';
 import { OperatingError } from '../../base/errors.js';
 import type { FileCaller, Ino, Namespace } from '../../engine/namespace/api/namespace.js';
-import { NATIVE_PATHS_MAX } from '../limits.js';
 import { checkedUtf8, toStoredName } from './values.js';
+
+/**
+ * The most names whose inodes the fuse-native binding caches, at about 150 bytes each. The namespace has its own cache
+ * for the rest.
+ */
+const NATIVE_PATHS_MAX = 16_384;
 
 const ROOT: Ino = 1;
 /** Created once, because creating an error is expensive. */

@@ -13,6 +13,7 @@
  *   serving --suspend()--> suspended, so that another process can take over
  */
 import { Buffer } from 'node:buffer';
+import { MiB } from '../../base/limits.js';
 import { failureLog, type FailureLog } from './session/failure-log.js';
 import { ConditionVariable } from '../../base/async/waiting.js';
 import { reportedBug, reportIfBug } from '../../base/bugs.js';
@@ -26,7 +27,7 @@ import type { Ino, Namespace } from '../../engine/namespace/api/namespace.js';
 import type { OperationStats, Describe, MountStats } from '../api/mount.js';
 import type { SharedFiles } from '../api/shared-files.js';
 import { LockOperations } from './operations/lock-operations.js';
-import { FUSE_REQUESTS_MAX, FUSE_WRITE_BYTES_MAX } from '../limits.js';
+import { FUSE_REQUESTS_MAX } from '../limits.js';
 import { attributeOperations, xattrOperations } from './operations/attribute-operations.js';
 import type { FuseContext, FuseOperation } from './operations/context.js';
 import { decodeBatchForget, decodeForget, decodeInit, decodeInterrupt } from './wire/decode.js';
@@ -49,6 +50,12 @@ import { FUSE_MAJOR, INIT_OUT_BYTES, Opcode, opcodeName, SYNCFS_IN_BYTES } from 
 import { FuseRequest, requestNumber } from './wire/request.js';
 import { refusals, resentOperations, type LoseWrite } from './operations/resent.js';
 import { LookupRetries } from './session/retries.js';
+
+/**
+ * The most bytes of writes that the namespace has copied but not yet accepted. At this limit the front end stops
+ * reading requests.
+ */
+export const FUSE_WRITE_BYTES_MAX = 32 * MiB;
 
 /** The part of a channel that the front end uses. */
 export type RequestChannel = ReplyChannel &

@@ -12,7 +12,7 @@ import { writeFile } from 'node:fs/promises';
 import { systemClock, type Clock } from '../../base/async/clock.js';
 import type { Traffic } from '../../base/data/traffic.js';
 import { asOperatingError, crashOnBug, errnoNumber, OperatingError } from '../../base/errors.js';
-import { FUSE_IO_BYTES_MAX, KiB } from '../../base/limits.js';
+import { FUSE_IO_BYTES_MAX, KiB, MiB, DAY_SECONDS } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
 import {
   FuseChannel,
@@ -28,16 +28,7 @@ import type { SnapshotStore } from '../../engine/namespace/api/snapshots.js';
 import type { WriteLosses } from '../../engine/namespace/api/write-losses.js';
 import type { KernelConnection, Mount, MountRequest, MountStats, OperationStats } from '../api/mount.js';
 import { SHARED_VALIDITY_SECONDS, type SharedFiles } from '../api/shared-files.js';
-import {
-  FUSE_BATCH_BYTES,
-  FUSE_OUTBOX_BYTES,
-  FUSE_DIRTY_BYTES_MAX,
-  FUSE_READAHEAD_BYTES,
-  FUSE_SLOTS,
-  FUSE_SPIN_MICROSECONDS,
-  FUSE_TICK_MICROSECONDS,
-  FUSE_VALIDITY_SECONDS,
-} from '../limits.js';
+import { FUSE_OUTBOX_BYTES } from '../limits.js';
 import { appArmorHint } from './apparmor.js';
 import { ControlDirectory, isControlInode, type ControlFile } from './session/control-directory.js';
 import { ControlNamespace } from './session/control-namespace.js';
@@ -76,6 +67,37 @@ import { IN_HEADER_BYTES, Opcode, WRITE_IN_BYTES } from './wire/protocol.js';
 import { cleanStaleMount, mayMount } from './stale-mount.js';
 import { LeaseBreaker } from './cache/lease-breaker.js';
 import { ignoreDisconnect, ignoreInCleanup, ignoreOptionalStep } from '../../base/expected-errors.js';
+
+/** The most FUSE requests in one batch. */
+const FUSE_SLOTS = 16;
+/**
+ * A batch ends with the request that reaches this size, so that a large write is copied while it is still in the CPU
+ * cache.
+ */
+const FUSE_BATCH_BYTES = 128 * KiB;
+/**
+ * The most dirty data that the kernel may hold for one mount. It all fits into FUSE_BACKGROUND_MAX requests, so a read
+ * or the write-back of a `close` never waits behind more than that in the kernel's single queue. The kernel's default
+ * is 1% of its dirty-page limit.
+ */
+export const FUSE_DIRTY_BYTES_MAX = 16 * MiB;
+/**
+ * After a reply, the channel polls this long for the next request before it sleeps. Sleeping and waking cost about 100
+ * µs, for us and for the calling program, so that program's next request arrives within this time.
+ */
+const FUSE_SPIN_MICROSECONDS = 100;
+/** The longest that the channel serves requests before it lets timers and other I/O run. */
+const FUSE_TICK_MICROSECONDS = 1500;
+/**
+ * How long the kernel may cache names and attributes: long enough for the next nightly backup to find them. The kernel
+ * learns of every change, so the limit is only a safeguard.
+ */
+const FUSE_VALIDITY_SECONDS = 7 * DAY_SECONDS;
+/**
+ * The kernel's read-ahead: four of its largest READs, so that a blob's disks stay busy while the previous READ is
+ * copied.
+ */
+export const FUSE_READAHEAD_BYTES = 4 * MiB;
 
 interface Control {
   readonly files: readonly ControlFile[];

@@ -11,11 +11,13 @@ import { MESSAGE_OVERHEAD_BYTES, type MessageCipher } from '../../base/crypto/me
 import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
 import { crashOnBug } from '../../base/errors.js';
 import { checksum, CHECKSUM_BYTES, sameBytes } from '../../base/native/checksums.js';
-import { KiB } from '../../base/limits.js';
+import { KiB, MiB } from '../../base/limits.js';
 import type { Row } from './api/index-store.js';
 import { compareKeys } from './kv/keys.js';
-import { EXPORT_CHUNK_BYTES_MAX, INDEX_KEY_BYTES_MAX } from './limits.js';
+import { INDEX_KEY_BYTES_MAX } from './limits.js';
 
+/** The maximum size of a chunk. It is far larger than the usual size, because a chunk can end with very large rows. */
+const EXPORT_CHUNK_BYTES_MAX = 64 * MiB;
 const MAGIC = Buffer.from('OSTRAIDX', 'latin1');
 const PLAIN_VERSION = 1;
 const SEALED_VERSION = 2;

@@ -4,6 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { DecodeError } from '../../base/data/bytes.js';
+import { KiB } from '../../base/limits.js';
 import { checksum, CHECKSUM_BYTES, sameBytes } from '../../base/native/checksums.js';
 import type { Clock } from '../../base/async/clock.js';
 import { MESSAGE_OVERHEAD_BYTES, type MessageCipher } from '../../base/crypto/message-cipher.js';
@@ -23,8 +24,11 @@ import {
 } from './export-format.js';
 import type { IndexView, Row } from './api/index-store.js';
 import { pages } from './kv/pages.js';
-import { EXPORT_CHUNK_BYTES } from './limits.js';
 
+/**
+ * The approximate size of the rows in one chunk of an export. The writer and the reader each hold one chunk at a time.
+ */
+const EXPORT_CHUNK_BYTES = 64 * KiB;
 /** The number of rows per scan. Even the largest rows then take only a few megabytes. */
 const SCAN_ROWS = 64;
 /** The most rows in a chunk, however small they are, because a chunk is encoded within one event-loop tick. */

@@ -29,8 +29,11 @@ import { highestNamedEpoch, type VoterIdentity, type VoterNames } from './format
 import type { PreparedVoter } from './voters/voter-link.js';
 import { readVoter, surveyVoter, type VoterImage } from './files/voter-reader.js';
 import { writePromise } from './files/voter-writer.js';
-import { LOG_BATCH_BYTES_MAX, RECOVERY_ATTEMPTS_MAX } from './limits.js';
+import { LOG_BATCH_BYTES_MAX } from './limits.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
+
+/** How often recovery is attempted if voters fail during it. After that the log opens read-only. */
+export const RECOVERY_ATTEMPTS_MAX = 4;
 
 interface Present {
   readonly number: number;

@@ -20,17 +20,6 @@ export const AUDIT_BYTES_DEFAULT = 256 * MiB;
 export const AUDIT_BYTES_MIN = 8 * MiB;
 export const AUDIT_BYTES_MAX = 1024 * GiB;
 
-/**
- * A disk with less free space does not get the state directory of a server, because the working replica must be able to
- * grow.
- */
-export const STATE_FREE_BYTES_MIN = 4 * MiB;
-/**
- * A disk that takes longer than this to write a small file does not get the state directory of a server. One that has
- * spun down needs about ten seconds.
- */
-export const STATE_PROBE_MS = 20_000;
-
 /** The time limit of a write to etcd, which equals etcd's own at its default settings. */
 export const ETCD_CALL_MS = 7000;
 

@@ -7,14 +7,24 @@ import { basename, dirname, join } from 'node:path';
 import { systemClock } from '../../base/async/clock.js';
 import { within } from '../../base/async/waiting.js';
 import { orElse } from '../../base/errors.js';
+import { MiB } from '../../base/limits.js';
 import { isStoreAddress, withDirectory } from '../../data/disk/identity/disk-opener.js';
 import { readSuperblock, STATE_DIRECTORY } from '../../data/disk/identity/superblock-file.js';
 import { placeOpener } from '../../data/disk/places.js';
 import { replacePrivateFile, type Folders } from './folders.js';
-import { STATE_FREE_BYTES_MIN, STATE_PROBE_MS } from './limits.js';
 import { changeDefinition, dataPlaces, findDefinition } from './pool-definition.js';
 import { ignoreAsUnknown, ignoreReportedElsewhere, ignoreUntilRetry } from '../../base/expected-errors.js';
 
+/**
+ * A disk with less free space does not get the state directory of a server, because the working replica must be able to
+ * grow.
+ */
+const STATE_FREE_BYTES_MIN = 4 * MiB;
+/**
+ * A disk that takes longer than this to write a small file does not get the state directory of a server. One that has
+ * spun down needs about ten seconds.
+ */
+const STATE_PROBE_MS = 20_000;
 /** Each start writes this file, so its time tells which disk has the newest state. */
 const MARK = 'in-use';
 

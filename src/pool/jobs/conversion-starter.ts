@@ -4,8 +4,14 @@
 import type { Clock } from '../../base/async/clock.js';
 import type { JobRun } from '../../engine/durability/jobs/progress.js';
 import type { PoolClasses } from '../../engine/rewriting/classes/pool-classes.js';
-import { CONVERT_CANCELLED_SECONDS, CONVERT_RETRY_SECONDS } from '../limits.js';
 import type { JobRunner } from './jobs.js';
+
+/**
+ * A failed conversion is tried again after this time, or when the disks change. A cancelled one starts again after the
+ * longer time.
+ */
+const CONVERT_RETRY_SECONDS = 600;
+const CONVERT_CANCELLED_SECONDS = 24 * 3600;
 
 export class ConversionStarter {
   /** Something may have been queued, or an obstacle may be gone. */

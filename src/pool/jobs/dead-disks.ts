@@ -27,7 +27,7 @@ import type { ServiceDependencies } from '../../engine/durability/jobs/dependenc
 import type { DeadShards, RebuildAllowance } from '../../engine/durability/repair/dead-shards.js';
 import type { HealResult } from '../../engine/durability/repair/heal.js';
 import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
-import { OUTAGE_POLL_MS, REBUILD_HEADROOM_SHARE, REBUILD_PLAN_MS, SHARED_CAPACITY_MS } from '../limits.js';
+import { REBUILD_HEADROOM_SHARE } from '../limits.js';
 import { OutageTimes } from '../members/outage-times.js';
 import type { PlannedOutages } from '../members/planned-outages.js';
 import {
@@ -42,6 +42,13 @@ import {
 import type { CountedContents, DiskContents } from './disk-contents.js';
 import type { JobRunner } from './jobs.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
+
+/** How often the daemon looks at the disks that are out of use. */
+const OUTAGE_POLL_MS = 5000;
+/** How often a rebuild that is blocked looks for disks and room again. Each attempt needs a pass over all blobs. */
+const REBUILD_PLAN_MS = 30_000;
+/** How long `doctor` waits for the used space of a disk that other pools share. */
+const SHARED_CAPACITY_MS = 10_000;
 
 export interface DeadDisksOptions extends Pick<ServiceDependencies, 'index' | 'storage' | 'diskSet' | 'clock' | 'log'> {
   readonly namespace: Pick<PoolNamespace, 'classes' | 'space' | 'gate'>;

@@ -10,9 +10,22 @@ import { PACE_SHARE } from '../../engine/durability/limits.js';
 import type { DedupResult } from '../../engine/durability/space/dedup.js';
 import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
 import type { Storage } from '../../data/storage/api/storage.js';
-import { DEDUP_IDLE_MS, DEDUP_OVERDUE_MS, DEDUP_PAUSE_FACTOR, DEDUP_PAUSE_MS } from '../limits.js';
 import type { JobRunner } from './jobs.js';
 import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
+
+/** A pool counts as idle for deduplication if nothing was read or changed for this long. */
+export const DEDUP_IDLE_MS = 10_000;
+/**
+ * A pool that is never idle is deduplicated after this time, at the pace of a scrub. Data that had to wait is retried
+ * as often.
+ */
+export const DEDUP_OVERDUE_MS = 3_600_000;
+/**
+ * Each run and each count scans all extents, so the next one waits this many times as long as a scan takes, and at
+ * least this time.
+ */
+const DEDUP_PAUSE_FACTOR = 50;
+export const DEDUP_PAUSE_MS = 30_000;
 
 export interface DedupStarterOptions extends Pick<ServiceDependencies, 'index' | 'clock' | 'tasks'> {
   readonly namespace: Pick<PoolNamespace, 'dedup' | 'activity' | 'gate'>;

@@ -19,13 +19,16 @@ import {
 } from '../../engine/durability/survey/survey.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import type { Locations } from '../../engine/namespace/transactions/locations.js';
-import {
-  DISK_CONTENTS_AGE_MS,
-  DISK_CONTENTS_SHARE,
-  DISK_CONTENTS_UNCHANGED_MS,
-  DISK_CONTENTS_WAIT_MS,
-} from '../limits.js';
 import type { JobRunner } from './jobs.js';
+
+/** A status request recounts the shards on each disk only if the last count is at least this old. */
+const DISK_CONTENTS_AGE_MS = 2_000;
+/** The largest share of the time that counting shards may take. A pass over all blobs of a large pool takes seconds. */
+const DISK_CONTENTS_SHARE = 0.02;
+/** How long a status request waits for a count of shards before it uses the previous one. */
+export const DISK_CONTENTS_WAIT_MS = 3_000;
+/** The count of the disks' contents stays valid for this much longer while the index does not change. */
+const DISK_CONTENTS_UNCHANGED_MS = 3_600_000;
 
 /** The result of one count of the shards on all disks. */
 export interface CountedContents {

@@ -22,19 +22,29 @@ import { revokedKey } from '../../metadata/index/schema/revocation-rows.js';
 import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
 import type { ExternalLog } from '../../metadata/quorum/api/quorum-log.js';
 import { whileOfflineText } from '../../base/values/disk-text.js';
-import {
-  BACKUP_STOP_MS,
-  KEPT_BLOBS_MS,
-  KEPT_FREE_SHARE,
-  RENEWAL_PAUSE_FACTOR,
-  RENEWAL_PAUSE_MS,
-  RENEWAL_POLL_MS,
-  RENEWAL_RETRY_MS,
-  KEPT_BLOBS_PLACED_MS,
-} from '../limits.js';
+import { BACKUP_STOP_MS } from '../limits.js';
 import { indexGroup } from '../members/index-protection.js';
 import type { BackupJobs } from './index-backup-job.js';
 import { IndexBackupRoom } from './index-backup-room.js';
+
+/** How often the daemon checks whether moves of data call for an early index backup. */
+const RENEWAL_POLL_MS = 5000;
+/**
+ * Blobs are kept for an index backup for this long, or until they take this share of the free space. A new backup then
+ * releases them.
+ */
+const KEPT_BLOBS_MS = 3_600_000;
+const KEPT_FREE_SHARE = 0.25;
+/** If the index has disks of its own, the blobs wait for the daily backup instead. */
+const KEPT_BLOBS_PLACED_MS = 25 * 3_600_000;
+/**
+ * After such a backup, the next waits for this long, and for this multiple of its duration. Only a write that needs the
+ * space does not.
+ */
+const RENEWAL_PAUSE_MS = 30_000;
+const RENEWAL_PAUSE_FACTOR = 20;
+/** After a disk has failed such a backup, a write that needs the space causes another attempt no sooner than this. */
+const RENEWAL_RETRY_MS = 1000;
 
 export interface RenewalOptions extends Pick<ServiceDependencies, 'diskSet' | 'storage' | 'tasks' | 'clock' | 'log'> {
   readonly namespace: Pick<PoolNamespace, 'kept' | 'space' | 'metadataStore' | 'unreadable'>;

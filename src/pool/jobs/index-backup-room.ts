@@ -5,9 +5,17 @@
 import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import { backupBytes, listBackups } from '../../engine/durability/recover/index-backups.js';
 import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
-import { BACKUP_BYTES_PER_INODE, BACKUP_GROWTH, BACKUP_SHARE_OF_DATA } from '../limits.js';
 import type { BackupJobs } from './index-backup-job.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
+
+/** The next index backup is expected to be this much larger than the newest. */
+const BACKUP_GROWTH = 1.25;
+/**
+ * The next index backup is expected to take at least this much for each inode, and this share of the data, which allows
+ * 160 bytes for each full blob.
+ */
+const BACKUP_BYTES_PER_INODE = 100;
+const BACKUP_SHARE_OF_DATA = 1 / 50_000;
 
 export interface IndexBackupRoomOptions extends Pick<ServiceDependencies, 'diskSet' | 'storage' | 'clock'> {
   readonly namespace: Pick<PoolNamespace, 'metadataStore'>;

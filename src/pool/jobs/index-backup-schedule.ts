@@ -9,10 +9,17 @@ import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task } from '../../base/tasks/task.js';
 import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import { tableRange, TABLES } from '../../metadata/index/schema/tables.js';
-import { BACKUP_FIRST_MS, BACKUP_POLL_MS, BACKUP_STOP_MS } from '../limits.js';
+import { BACKUP_STOP_MS } from '../limits.js';
 import type { BackupJobs, IndexComparison } from './index-backup-job.js';
 import type { JobRunner } from './jobs.js';
 
+/** How often the daemon checks whether an index backup is due. */
+const BACKUP_POLL_MS = 600_000;
+/**
+ * The first check comes sooner, because the pool may be mounted only briefly. The mount and the first reads go before
+ * it.
+ */
+const BACKUP_FIRST_MS = 10_000;
 const POLL_MS = 20;
 
 export interface BackupScheduleOptions extends Pick<ServiceDependencies, 'index' | 'clock' | 'log'> {

@@ -17,7 +17,11 @@ import {
   type JobRow,
   type JobRunRow,
 } from '../../metadata/index/schema/job-rows.js';
-import { JOB_KINDS_MAX, JOB_RUNS_KEPT } from '../limits.js';
+
+/** The most job kinds whose rows are loaded from the index. About half as many exist. */
+const JOB_KINDS_MAX = 16;
+/** The number of finished runs kept for each kind of job: most of a year of monthly scrubs. */
+const JOB_RUNS_KEPT = 10;
 
 /** The saved state of a run in progress. */
 export interface SavedJob extends Omit<JobRow, 'options' | 'cursor'> {

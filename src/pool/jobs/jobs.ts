@@ -26,9 +26,13 @@ import {
 import { PRIORITIES } from '../../engine/durability/jobs/priority.js';
 import { JobCounters, type JobStatus, type JobRun } from '../../engine/durability/jobs/progress.js';
 import { readOnlyError } from '../../metadata/index/api/index-store.js';
-import { JOB_OPTIONS_LENGTH_MAX, JOB_SAVE_INTERVAL_MS } from '../limits.js';
 import { JobStore } from './job-store.js';
 import { JobQueue } from './job-queue.js';
+
+/** The length in JSON of a run's options, which are stored in its row. It has room for the longest path. */
+const JOB_OPTIONS_LENGTH_MAX = 8192;
+/** How often a job's position is saved, as one small row. A crash repeats at most this much work. */
+const JOB_SAVE_INTERVAL_MS = 5000;
 
 export type JobAction = 'start' | 'pause' | 'resume' | 'cancel' | 'status';
 

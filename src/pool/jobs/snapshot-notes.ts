@@ -11,7 +11,12 @@ import { count, text } from '../../base/data/schemas.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import { decodeSetting, encodeSetting, settingRowKey } from '../../metadata/index/schema/pool-rows.js';
-import { NOTED_SKIPS_MAX } from '../limits.js';
+
+/**
+ * The number of snapshots for which the schedule notes the last skip, at about 25 bytes each in one row. An older
+ * snapshot counts by its own time.
+ */
+const NOTED_SKIPS_MAX = 2000;
 
 const notesKey = (): Buffer => settingRowKey('.schedule-notes');
 

@@ -14,9 +14,17 @@ import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
 import type { ClassRow } from '../../metadata/index/schema/class-rows.js';
 import type { Need } from '../../engine/namespace/content/space.js';
 import { FREE_SHARE_OF_POOL } from '../../engine/namespace/limits.js';
-import { SPREAD_REST_FACTOR, UNEVEN_POLL_MS, UNEVEN_SHARE_MIN } from '../limits.js';
 import { disksOfClass } from '../members/class-disks.js';
 import type { JobRunner } from './jobs.js';
+
+/** How often the daemon looks for room that a nearly full pool cannot use, because too few disks have it. */
+const UNEVEN_POLL_MS = 60_000;
+/**
+ * A rebalance reads the rows of all blobs, so it starts by itself only if it may gain this share of the usable space.
+ */
+const UNEVEN_SHARE_MIN = 0.02;
+/** A write may search all blobs in vain for shards to move. No other write then does so for this many times as long. */
+const SPREAD_REST_FACTOR = 20;
 
 interface UnevenDisksOptions extends Pick<ServiceDependencies, 'storage' | 'diskSet' | 'clock' | 'log'> {
   readonly namespace: PoolNamespace;

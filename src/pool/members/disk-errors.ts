@@ -8,7 +8,12 @@ import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { SetMember } from '../../data/disk/disk-set.js';
 import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import { diskErrorsKey, encodeSetting, jsonSetting } from '../../metadata/index/schema/pool-rows.js';
-import { DISK_ERRORS_SAVE_MS } from '../limits.js';
+
+/**
+ * How often the error counts of the disks are recorded, if they have changed. A crash forgets the errors of at most
+ * this time.
+ */
+const DISK_ERRORS_SAVE_MS = 10_000;
 
 /** Pairs of a disk's number and its count. Disks without errors are left out. */
 const rowSchema = v.array(v.tuple([integer(1), integer(1)]));

@@ -30,12 +30,17 @@ import type { ClassRow } from '../../metadata/index/schema/class-rows.js';
 import type { PoolClasses } from '../../engine/rewriting/classes/pool-classes.js';
 import { changeMembers } from '../../metadata/quorum/change-membership.js';
 import type { QuorumLog } from '../../metadata/quorum/api/quorum-log.js';
-import { MEMBERS_RETRY_MS } from '../limits.js';
 import { leftText, refuseShortage, remaindersWithout } from './class-disks.js';
 import { checkPlacement, indexGroup, storeIndexGroup, strongerCode, checkPlaced } from './index-protection.js';
 import { nextStepAround, nextVoterStep, type Chooses, type DeadMembers } from './voter-placement.js';
 import { SUBCODES } from '../../base/subcodes.js';
 import { ignoreInCleanup } from '../../base/expected-errors.js';
+
+/**
+ * How often to retry a membership change that had to wait, because voters were missing or a failed disk still had
+ * shards.
+ */
+const MEMBERS_RETRY_MS = 30_000;
 
 export interface MembershipChangerOptions extends Pick<
   ServiceDependencies,

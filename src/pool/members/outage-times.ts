@@ -12,7 +12,19 @@ import type { DiskNumber } from '../../base/data/ids.js';
 import { flag, integer } from '../../base/data/schemas.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import { encodeSetting, jsonSetting, outageTimesKey } from '../../metadata/index/schema/pool-rows.js';
-import { OUTAGE_FORGET_MS, OUTAGE_GRACE_MS, OUTAGE_SAVE_MS } from '../limits.js';
+
+/**
+ * How often the daemon records how long disks have been out of use. That matters only on a machine whose date does not
+ * survive a restart.
+ */
+const OUTAGE_SAVE_MS = 300_000;
+/**
+ * An outage is forgotten once its disk has worked for this long. The outages of a disk that comes and goes add up until
+ * then.
+ */
+const OUTAGE_FORGET_MS = 600_000;
+/** After a start, a disk gets this long to appear, even if `rebuild-after` has passed while the pool was closed. */
+const OUTAGE_GRACE_MS = 120_000;
 
 const rowSchema = v.object({
   /** In seconds since 1970. */

@@ -9,9 +9,13 @@
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
-import { SERVICE_STATUS_INTERVAL_MS, SIGNS_OF_LIFE_PER_LIMIT } from './limits.js';
 import type { ServiceManager } from './service-manager.js';
 import { ignoreUntilRetry } from '../../base/expected-errors.js';
+
+/** The number of watchdog pings in each watchdog period. All but one of them may be late. */
+const SIGNS_OF_LIFE_PER_LIMIT = 4;
+/** How often the status line of `systemctl status` is updated. */
+export const SERVICE_STATUS_INTERVAL_MS = 10_000;
 
 /** The daemon, as the watchdog sees it. */
 export interface WatchedDaemon {

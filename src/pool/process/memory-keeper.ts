@@ -9,9 +9,16 @@ import { isDescriptorShortage } from '../../base/async/descriptors.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { MiB } from '../../base/limits.js';
 import { nativeIo } from '../../base/native/native-io.js';
-import { GARBAGE_BYTES_MIN, GARBAGE_SHARE, MEMORY_CHECK_INTERVAL_MS } from './limits.js';
 import { ownMemoryBytes } from './own-memory.js';
 
+/** How often the daemon checks whether unused buffers have piled up. */
+const MEMORY_CHECK_INTERVAL_MS = 250;
+/**
+ * Buffer memory may grow by this share of the memory before a garbage collection starts, but at least by the second
+ * figure. A collection takes about 20 ms and makes V8 recompile much of the hot code.
+ */
+const GARBAGE_SHARE = 1 / 50;
+const GARBAGE_BYTES_MIN = 10 * MiB;
 /** V8's soft limit for the growth of external memory. It starts a collection when that is exceeded. */
 const EXTERNAL_BYTES_LIMIT = 64 * MiB;
 /**

@@ -14,8 +14,12 @@ import { ignoreInCleanup } from '../../base/expected-errors.js';
 import type { Log } from '../../base/log.js';
 import { checkCertificate, type Listening } from '../config/s3-settings.js';
 import { SUBCODES } from '../../base/subcodes.js';
-import { RETIRING_SERVERS_MAX } from './limits.js';
 
+/**
+ * The replaced servers of one kind that may still finish their transfers. Each can keep all of its worker processes. A
+ * further replacement closes the oldest.
+ */
+export const RETIRING_SERVERS_MAX = 3;
 /** At boot, the address may not be assigned yet, or the certificate's file system may not be mounted. */
 const RETRY_MS = 2000;
 

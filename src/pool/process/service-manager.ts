@@ -15,8 +15,9 @@ import type { Clock } from '../../base/async/clock.js';
 import { crashOnBug, errnoNumber } from '../../base/errors.js';
 import { nativeIo, type Status } from '../../base/native/native-io.js';
 import { printable } from '../../base/printable.js';
-import { SERVICE_STATUS_CHARACTERS_MAX } from './limits.js';
 
+/** The longest status line: one or two widths of a screen. */
+export const SERVICE_STATUS_CHARACTERS_MAX = 300;
 /** The delay before a retry. The service manager empties its queue whenever it runs. */
 const FULL_RETRY_MS = 100;
 const FULL_RETRIES_MAX = 50;

@@ -20,11 +20,12 @@ import type { Task } from '../../base/tasks/task.js';
 import type { OptionalFeature } from '../../data/disk/identity/features.js';
 import { encodeSetting, featureKey, plainRemnantsKey, secretKeyKey } from '../../metadata/index/schema/pool-rows.js';
 import type { QuorumLog } from '../../metadata/quorum/api/quorum-log.js';
-import { SECRETS_POLL_MS } from '../limits.js';
 import { findPlainRows, sealRows } from './plain-rows.js';
 import type { ShareFile } from './share-files.js';
 import { ShareKeeper } from './share-keeper.js';
 
+/** How often a pool retries what remains to be done for its secrets. */
+const SECRETS_POLL_MS = 30_000;
 const FEATURE = 'sealed-secrets';
 const CONTEXT = Buffer.from('ostraka stored secret');
 const LOST = 'the key that protects the stored secrets of this pool cannot be found';

@@ -12,9 +12,10 @@ import type { Disk } from '../../data/disk/device/disk.js';
 import { readWhole } from '../../data/disk/device/media.js';
 import { openNativeDirectory } from '../../data/disk/device/native-disk.js';
 import type { PoolMember } from '../../data/disk/identity/membership.js';
-import { SHARE_FILE_BYTES_MAX } from '../limits.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
+/** The largest file of key shares. A pool gets a further key only after it has lost one, and 48 shares fit. */
+const SHARE_FILE_BYTES_MAX = 4096;
 const SHARE_FILE = 'ostraka.share';
 /**
  * The name of the file that holds the machine's share, on the disks of a pool that must open with one disk and no

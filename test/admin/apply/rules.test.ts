@@ -5,7 +5,7 @@ import { must } from '../../../src/base/assert.js';
 import { refuse } from '../../../src/base/errors.js';
 import { DAY_SECONDS } from '../../../src/base/limits.js';
 import { encodeSetting, managedEntriesKey } from '../../../src/metadata/index/schema/pool-rows.js';
-import { MANAGED_ROWS } from '../../../src/pool/limits.js';
+import { MANAGED_ROWS } from '../../../src/pool/managed-entries.js';
 import { writeFile } from '../../engine/namespace/fixture.js';
 import { contentsOf } from './file-text.js';
 import { describePool } from './pool-picture.js';

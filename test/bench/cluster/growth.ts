@@ -8,7 +8,7 @@ import { mkdtemp, readdir, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Command } from 'commander';
-import { MERGE_RUNS } from '../../../src/cluster/log/limits.js';
+import { MERGE_RUNS } from '../../../src/cluster/log/run-chains.js';
 import { openPartitionReplica } from '../../../src/cluster/node/partition/follow.js';
 import type { Pool } from '../../../src/pool/pool.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';

@@ -2,7 +2,8 @@
 import t from 'tap';
 import { wholeLayout } from '../../../src/base/data/bucket-layout.js';
 import { applyLockRequest } from '../../../src/cluster/files/leader/lock-ranges.js';
-import { RECEIPTS_MS, RENEWAL_MS, SESSION_MS } from '../../../src/cluster/files/limits.js';
+import { SESSION_MS, RECEIPTS_MS } from '../../../src/cluster/files/leader/sessions.js';
+import { RENEWAL_MS } from '../../../src/cluster/files/limits.js';
 import { finishRestore } from '../../../src/engine/durability/recover/restore.js';
 import { BucketCopies } from '../../../src/engine/partitioning/ranges/bucket-copies.js';
 import type { FileLock } from '../../../src/metadata/index/schema/mount-rows.js';

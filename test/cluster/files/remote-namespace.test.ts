@@ -6,11 +6,11 @@ import { must } from '../../../src/base/assert.js';
 import { MessageStream } from '../../../src/base/async/message-stream.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import { KiB, MiB } from '../../../src/base/limits.js';
-import { MountSessions } from '../../../src/cluster/files/leader/sessions.js';
+import { MountSessions, SESSION_MS } from '../../../src/cluster/files/leader/sessions.js';
 import { CallChannel } from '../../../src/cluster/files/call-channel.js';
-import { BATCH_MS, SESSION_MS } from '../../../src/cluster/files/limits.js';
-import { connectLocally } from '../../../src/cluster/peers/wire.js';
 import { RETRY_HOLD_MS } from '../../../src/cluster/files/limits.js';
+import { BATCH_MS } from '../../../src/cluster/files/mount/batch-writer.js';
+import { connectLocally } from '../../../src/cluster/peers/wire.js';
 import { codeOf, collect, contentOf, O_RDWR, pattern, root, ROOT, writeFile } from '../../engine/namespace/fixture.js';
 import { O_APPEND, O_EXCL, Partition } from './partition.js';
 

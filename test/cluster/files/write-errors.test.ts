@@ -1,7 +1,8 @@
 /** Tests that no call succeeds as if writes were saved that a mount has accepted and then lost (I8). */
 import t, { type Test } from 'tap';
 import { KiB } from '../../../src/base/limits.js';
-import { RECEIPTS_MS, RENEWAL_MS, SESSION_MS } from '../../../src/cluster/files/limits.js';
+import { SESSION_MS, RECEIPTS_MS } from '../../../src/cluster/files/leader/sessions.js';
+import { RENEWAL_MS } from '../../../src/cluster/files/limits.js';
 import { finishRestore } from '../../../src/engine/durability/recover/restore.js';
 import { codeOf, O_RDWR, root } from '../../engine/namespace/fixture.js';
 import { O_APPEND, Partition, type File } from './partition.js';

@@ -1,8 +1,7 @@
 /** An etcd that lets only its root role compact. */
 import t from 'tap';
 import { OperatingError } from '../../../src/base/errors.js';
-import { HistoryCompactor } from '../../../src/cluster/log/history-compactor.js';
-import { UNCOMPACTED_MS_MAX } from '../../../src/cluster/log/limits.js';
+import { HistoryCompactor, UNCOMPACTED_MS_MAX } from '../../../src/cluster/log/history-compactor.js';
 import { ProcessClock, VirtualTime } from '../../simulation/world/virtual-time.js';
 
 t.test('a refused compaction is trouble only while nothing else compacts', async (t) => {

@@ -3,10 +3,9 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { seededRandom } from '../../../src/base/async/clock.js';
 import type { KeyValueStore } from '../../../src/cluster/api/key-value.js';
-import { FULL_NODE_REST_MS, NODE_GONE_MS } from '../../../src/cluster/limits.js';
 import { planLeaders } from '../../../src/cluster/registry/leader-plan.js';
 import type { ClusterRegistry } from '../../../src/cluster/registry/registry.js';
-import { ReplicaPlacer } from '../../../src/cluster/registry/replica-placer.js';
+import { ReplicaPlacer, NODE_GONE_MS, FULL_NODE_REST_MS } from '../../../src/cluster/registry/replica-placer.js';
 import { isRelieved, lineOfSuccession, planReplicas } from '../../../src/cluster/registry/replica-plan.js';
 
 /** A node's name is a letter. */

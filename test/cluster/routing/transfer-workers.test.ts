@@ -4,8 +4,11 @@ import { join } from 'node:path';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { systemClock } from '../../../src/base/async/clock.js';
-import { TRANSFER_PAUSE_MS, TRANSFER_WORKER_IDLE_MS } from '../../../src/cluster/routing/limits.js';
-import { TransferWorkers } from '../../../src/cluster/routing/transfer-workers.js';
+import {
+  TransferWorkers,
+  TRANSFER_PAUSE_MS,
+  TRANSFER_WORKER_IDLE_MS,
+} from '../../../src/cluster/routing/transfer-workers.js';
 import { channelOver, type TransferCalls } from '../../../src/frontend/s3/direct/protocol.js';
 import { SILENCE_CHECK_MS } from '../../../src/frontend/s3/workers/limits.js';
 import type { LaunchedWorker } from '../../../src/frontend/s3/workers/supervised-worker.js';

@@ -2,8 +2,8 @@
 import t, { type Test } from 'tap';
 import { seededRandom } from '../../../src/base/async/clock.js';
 import { OperatingError } from '../../../src/base/errors.js';
+import { TICK_MS, TRIM_MS, RETRY_MS_MAX } from '../../../src/copies/targets/delivery.js';
 import type { EventRow } from '../../../src/engine/namespace/api/outbox.js';
-import { RETRY_MS_MAX, TICK_MS, TRIM_MS } from '../../../src/copies/targets/limits.js';
 import { OutboxRig } from '../../engine/objects/outbox/rig.js';
 import { isDrained, serviceOf } from './rig.js';
 

@@ -1,7 +1,6 @@
 /** Tests that a read from a hung disk is hedged although other reads have used up the share of hedges. */
 import t from 'tap';
-import { SlowDisks } from '../../../src/data/storage/disks/slow-disks.js';
-import { READ_HEDGE_ALWAYS_MS, READ_HEDGE_MS_MIN } from '../../../src/data/storage/limits.js';
+import { SlowDisks, READ_HEDGE_MS_MIN, READ_HEDGE_ALWAYS_MS } from '../../../src/data/storage/disks/slow-disks.js';
 import { ManualClock } from '../disk/manual-clock.js';
 
 t.test('overdue reads bypass the disk, and make it suspect', async (t) => {

@@ -3,7 +3,7 @@
  * intact blobs stay intact.
  */
 import t from 'tap';
-import { UNPACKED_BYTES_MAX } from '../../../src/engine/namespace/limits.js';
+import { UNPACKED_BYTES_MAX } from '../../../src/engine/namespace/content/blob-writer.js';
 import { ManualClock } from '../../data/disk/manual-clock.js';
 import { checkRows } from './check.js';
 import {

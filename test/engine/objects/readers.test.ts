@@ -3,7 +3,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { seededRandom } from '../../../src/base/async/clock.js';
 import { MiB } from '../../../src/base/limits.js';
-import { OBJECT_FULL_PIECES_MAX, OBJECT_SMALL_PIECE_BYTES } from '../../../src/engine/objects/limits.js';
+import { OBJECT_FULL_PIECES_MAX, OBJECT_SMALL_PIECE_BYTES } from '../../../src/engine/objects/open-object.js';
 import { MemoryStorage } from '../namespace/memory-storage.js';
 import { BucketRig, contentOfReader } from './fixture.js';
 

@@ -2,11 +2,11 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { systemClock } from '../../../src/base/async/clock.js';
+import { MAPPING_QUOTA_RESERVE_BYTES } from '../../../src/engine/namespace/write/admission.js';
 import { findInodePaths } from '../../../src/pool/jobs/inode-paths.js';
 import { changedInode } from '../../../src/metadata/index/schema/inode-row.js';
 import { versionIdText } from '../../../src/engine/namespace/api/version-ids.js';
 import { checkRows } from '../namespace/check.js';
-import { MAPPING_QUOTA_RESERVE_BYTES } from '../../../src/engine/namespace/limits.js';
 import { codeOf, countScanned, O_RDWR, O_TRUNC, pattern, ROOT, root } from '../namespace/fixture.js';
 import { ageless, owner, reasonOf } from './fixture.js';
 import { MARKER, VersionRig } from './version-fixture.js';

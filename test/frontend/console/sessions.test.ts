@@ -1,14 +1,9 @@
 /** Tests the lifetimes and the limits of the console's links and sessions, and which clients count as local. */
 import t from 'tap';
 import { seededRandom } from '../../../src/base/async/clock.js';
-import {
-  LINK_SECONDS,
-  LINKS_MAX,
-  OWNER_SESSIONS_MAX,
-  SESSION_SECONDS,
-} from '../../../src/frontend/console/api/limits.js';
+import { LINK_SECONDS, SESSION_SECONDS } from '../../../src/frontend/console/api/limits.js';
 import { isFromThisMachine } from '../../../src/frontend/console/origins.js';
-import { Sessions } from '../../../src/frontend/console/sessions.js';
+import { Sessions, LINKS_MAX, OWNER_SESSIONS_MAX } from '../../../src/frontend/console/sessions.js';
 
 function rig() {
   const time = { seconds: 1000, nanoseconds: 0 };

@@ -1,10 +1,10 @@
 /** Three mounts and an S3 client share files while leaders are killed and links are cut. */
+import { SESSION_MS } from '../../../src/cluster/files/leader/sessions.js';
 import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
 import { constants } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
-import { SESSION_MS } from '../../../src/cluster/files/limits.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { FileLoad, mountpointOf } from '../../support/cluster/files/file-load.js';
 import { FileProcess, lacksFileProcess } from '../../support/cluster/files/file-process.js';

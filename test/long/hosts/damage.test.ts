@@ -1,4 +1,5 @@
 /** Hosts whose stores lose data: during a replacement, unnoticed by the partitions, and entirely. */
+import { READ_CACHE_REST_MS } from '../../../src/engine/namespace/read/read-cache.js';
 import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
 import { Buffer } from 'node:buffer';
 import { randomBytes } from 'node:crypto';
@@ -6,7 +7,6 @@ import { open, readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
 import type { ClusterStatus } from '../../../src/admin/monitoring/api/whole-cluster.js';
-import { READ_CACHE_REST_MS } from '../../../src/engine/namespace/limits.js';
 import { BenchClient } from '../../bench/s3/client.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { Machines } from '../../support/cluster/rig/machines.js';

@@ -8,7 +8,7 @@ import { must } from '../../../src/base/assert.js';
 import { DAY_MS, DAY_SECONDS, GiB } from '../../../src/base/limits.js';
 import { check } from '../../../src/engine/durability/check/check.js';
 import { reportSpace } from '../../../src/admin/monitoring/status/space-status.js';
-import { PACK_IDLE_MS } from '../../../src/engine/namespace/limits.js';
+import { PACK_IDLE_MS } from '../../../src/engine/namespace/packing/packer.js';
 import { scrubSchedule } from '../../../src/pool/jobs/scrub-schedule.js';
 import type { Pool } from '../../../src/pool/pool.js';
 import { segmentPath } from '../../../src/data/storage/format/segment-format.js';

@@ -7,7 +7,8 @@ import { journalMemory, memoryJournal } from '../../../src/metadata/quorum/files
 import { initialiseVoters } from '../../../src/metadata/quorum/open.js';
 import type { QuorumLog } from '../../../src/metadata/quorum/api/quorum-log.js';
 import { readLogRecords, readVoter } from '../../../src/metadata/quorum/files/voter-reader.js';
-import { RECOVERY_ATTEMPTS_MAX, VOTER_RETRY_MS } from '../../../src/metadata/quorum/limits.js';
+import { VOTER_RETRY_MS } from '../../../src/metadata/quorum/limits.js';
+import { RECOVERY_ATTEMPTS_MAX } from '../../../src/metadata/quorum/recovery.js';
 import { MemoryWorking } from './memory-machine.js';
 import { poolId, put, quiet, settle, World } from './world.js';
 

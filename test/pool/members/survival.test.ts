@@ -13,7 +13,7 @@ import type { PoolMember, Membership } from '../../../src/data/disk/identity/mem
 import { reportClasses } from '../../../src/admin/monitoring/status/class-status.js';
 import { reportPool } from '../../../src/admin/monitoring/status/pool-report.js';
 import { SYSTEM_DISK } from '../../../src/admin/monitoring/status/pool-survival.js';
-import { DISK_CONTENTS_WAIT_MS } from '../../../src/pool/limits.js';
+import { DISK_CONTENTS_WAIT_MS } from '../../../src/pool/jobs/disk-contents.js';
 import { checkPlacement } from '../../../src/pool/members/index-protection.js';
 import { FailureDomains } from '../../../src/pool/members/survival.js';
 import { settledVoters } from '../../../src/pool/members/voter-placement.js';

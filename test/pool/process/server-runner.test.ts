@@ -2,8 +2,7 @@
 import t from 'tap';
 import { OperatingError } from '../../../src/base/errors.js';
 import type { Listening } from '../../../src/pool/config/s3-settings.js';
-import { RETIRING_SERVERS_MAX } from '../../../src/pool/process/limits.js';
-import { ServerRunner, type RunningServer } from '../../../src/pool/process/server-runner.js';
+import { ServerRunner, type RunningServer, RETIRING_SERVERS_MAX } from '../../../src/pool/process/server-runner.js';
 
 type Settings = Listening & { readonly rule?: string };
 

@@ -7,7 +7,7 @@ import { must } from '../../../src/base/assert.js';
 import { seededRandom, type Cancel, type Random } from '../../../src/base/async/clock.js';
 import { isErrno, OperatingError } from '../../../src/base/errors.js';
 import type { ServedStore } from '../../../src/frontend/s3/api/store.js';
-import { PIECES_MAX } from '../../../src/frontend/s3/remote/limits.js';
+import { PIECES_MAX } from '../../../src/frontend/s3/remote/link.js';
 import { LinkedStore } from '../../support/simulated/linked-store.js';
 import { expect } from '../violation.js';
 import type { PoolProcess } from '../world/pool-process.js';

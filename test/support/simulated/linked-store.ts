@@ -6,12 +6,13 @@ import type { Clock } from '../../../src/base/async/clock.js';
 import { OwnCounts } from '../../../src/base/data/counts.js';
 import type { OtherPartitions } from '../../../src/frontend/s3/api/partition.js';
 import { WorkerChannel } from '../../../src/frontend/s3/remote/channel.js';
-import { CALLS_PER_TICK, SLAB_BYTES } from '../../../src/frontend/s3/remote/limits.js';
+import { SLAB_BYTES } from '../../../src/frontend/s3/remote/limits.js';
 import type { StoreCalls, StoreNotices } from '../../../src/frontend/s3/remote/protocol.js';
 import { RemoteStore } from '../../../src/frontend/s3/remote/remote-store.js';
 import type { Slabs } from '../../../src/frontend/s3/remote/shared-memory.js';
 import { StoreServer } from '../../../src/frontend/s3/remote/store-server.js';
 import type { ObjectStore } from '../../../src/engine/namespace/api/object-store.js';
+import { CALLS_PER_TICK } from '../../../src/frontend/s3/workers/worker-process.js';
 
 export class LinkedStore {
   readonly remote: RemoteStore;

@@ -7,6 +7,7 @@ import { Buffer } from 'node:buffer';
 import { assert, must } from '../../../src/base/assert.js';
 import { allSettled, asOperatingError, OperatingError } from '../../../src/base/errors.js';
 import { FRAME_BYTES, RECORD_PREFIX_BYTES, SHARD_ALIGN_BYTES } from '../../../src/base/limits.js';
+import { RECORD_FRAMES_MAX } from '../../../src/data/storage/format/record.js';
 import { crc32c, encodeShard, reconstructShard } from './reference-codec.js';
 import type { DiskFile } from '../../../src/data/disk/device/disk.js';
 import {
@@ -27,7 +28,7 @@ import {
   TooFewShards,
   VARIED_BYTE_VALUES_MIN,
 } from '../../../src/data/disk/device/stripe.js';
-import { RECORD_FRAMES_MAX, RECORD_HEADER_BYTES } from '../../../src/data/storage/limits.js';
+import { RECORD_HEADER_BYTES } from '../../../src/data/storage/limits.js';
 
 const HEADER_CRC_OFFSET = RECORD_HEADER_BYTES - 4;
 

@@ -8,14 +8,23 @@
 import type { Clock } from '../../../base/async/clock.js';
 import { retryOnShortage } from '../../../base/async/descriptors.js';
 import { asOperatingError, type OperatingError } from '../../../base/errors.js';
+import { DAY_SECONDS } from '../../../base/limits.js';
 import type { Log } from '../../../base/log.js';
 import { backoffMs } from '../../../base/tasks/backoff.js';
 import type { Folders, PoolIdentity } from '../../../pool/config/folders.js';
 import type { DeliveryReport, EventReport } from '../api/event-report.js';
 import { isAtLeast, type EventState, type EventStore } from '../events/event-store.js';
-import { BACKOFF, FAILURES_SHOWN_MIN, GIVE_UP_SECONDS } from './limits.js';
+import { BACKOFF } from './limits.js';
 import { readReceivers, shownTarget, type AlertReceiver } from './receivers.js';
 import { sendAlert } from './send.js';
+
+/**
+ * An event that is this old is dropped at its next failure, so that it cannot block the later ones for ever. It spans a
+ * weekend.
+ */
+const GIVE_UP_SECONDS = 3 * DAY_SECONDS;
+/** The status mentions a receiver after this many failures in a row. */
+const FAILURES_SHOWN_MIN = 3;
 
 type Delivery = EventState['deliveries'][string];
 

@@ -29,13 +29,18 @@ import { withFilling } from '../events/filling.js';
 import { HardwareWatch } from '../events/hardware-watch.js';
 import { describeHardware, withHardware } from '../events/hardware.js';
 import { skipEarlierJobs } from '../events/job-events.js';
-import { SETTLE_MS, STATUS_INTERVAL_MS, WATCH_INTERVAL_MS } from '../events/limits.js';
+import { SETTLE_MS } from '../events/limits.js';
 import { readSmartTypes, storeSmartType } from '../events/smart-types.js';
 import { DAEMON_TROUBLE, EventTracker, type DamageCounts } from '../events/tracker.js';
 import { deliveryReport, AlertDispatcher, failureNotes, recordTest } from './dispatcher.js';
 import { STOP_GRACE_MS } from './limits.js';
 import { chooseReceivers, readReceivers, receiverReport, type AlertReceiver } from './receivers.js';
 import { sendTest } from './send.js';
+
+/** How often the daemon looks for a sign of change. This costs no I/O. */
+const WATCH_INTERVAL_MS = 1000;
+/** How often the daemon reads the full status without a sign of change. That probes every disk. */
+const STATUS_INTERVAL_MS = 30_000;
 
 /** What the daemon of a partition knows of its cluster. */
 export interface ClusterAlerts {

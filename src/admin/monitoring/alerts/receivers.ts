@@ -14,8 +14,12 @@ import { replacePrivateFile, type Folders } from '../../../pool/config/folders.j
 import { withConfigLock } from '../../../pool/config/pool-definition.js';
 import { formatListen, isHostName, s3SettingsSchema } from '../../../pool/config/s3-settings.js';
 import { SEVERITIES, type ReceiverReport } from '../api/event-report.js';
-import { RECEIVERS_MAX, SMTP_SECRET_CHARACTERS_MAX, TARGET_CHARACTERS_MAX } from './limits.js';
+import { RECEIVERS_MAX } from './limits.js';
 
+/** The longest address, URL or path of a receiver. */
+const TARGET_CHARACTERS_MAX = 2048;
+/** The longest name or password of an SMTP account. Some providers use a token of several hundred characters. */
+const SMTP_SECRET_CHARACTERS_MAX = 1024;
 export const WEBHOOK_FORMATS = ['json', 'ntfy', 'slack'] as const;
 
 export const SMTP_SECURITIES = ['tls', 'starttls', 'none'] as const;

@@ -10,8 +10,11 @@ import { ADDRESS_ATTEMPT_MS } from '../../../base/net/limits.js';
 import { serverIdentityOptions, createTrustContext } from '../../../base/net/trust.js';
 import { printable } from '../../../base/printable.js';
 import { isHostName } from '../../../pool/config/s3-settings.js';
-import { DELIVERY_TIMEOUT_MS, SMTP_REASON_CHARACTERS_MAX } from './limits.js';
+import { DELIVERY_TIMEOUT_MS } from './limits.js';
 import type { SmtpServer } from './receivers.js';
+
+/** How much of a mail server's refusal is kept. */
+const SMTP_REASON_CHARACTERS_MAX = 400;
 
 export interface Mail {
   readonly to: string;

@@ -8,21 +8,21 @@ import { limitWait, systemRandom, type Clock } from '../../../base/async/clock.j
 import type { MessageCipher } from '../../../base/crypto/message-cipher.js';
 import { randomIdText } from '../../../base/data/ids.js';
 import type { OperatingError } from '../../../base/errors.js';
+import { KiB, MiB } from '../../../base/limits.js';
 import { printableJson } from '../../../base/printable.js';
 import { snakeCase } from '../../../base/values/snake-case.js';
 import type { AuditCaller } from './caller.js';
 import { FileWriter } from './file-writer.js';
-import {
-  ADMIN_BYTES,
-  DETAIL_BYTES_MAX,
-  DETAIL_LENGTH_MAX,
-  NAME_LENGTH_MAX,
-  SYNC_WAIT_MS,
-  TEXT_LENGTH_MAX,
-} from './limits.js';
+import { DETAIL_BYTES_MAX, NAME_LENGTH_MAX, TEXT_LENGTH_MAX } from './limits.js';
 import { LineQueue } from './line-queue.js';
 import { bounded, lineText, timeText, type AuditResult } from './line.js';
 
+/** The longest text among the details of an action. It holds a policy. */
+const DETAIL_LENGTH_MAX = 20 * KiB;
+/** The budget for administrative actions: about 100,000 of them. */
+const ADMIN_BYTES = 32 * MiB;
+/** A command, or the daemon's exit, waits this long for a system disk that does not answer. */
+const SYNC_WAIT_MS = 20_000;
 /** The limits on depth and items bound the work on a request's details, which may be nested to any depth. */
 const DEPTH_MAX = 8;
 const ITEMS_MAX = 256;

@@ -2,6 +2,7 @@
 import type { Clock } from '../../../base/async/clock.js';
 import type { MessageCipher } from '../../../base/crypto/message-cipher.js';
 import type { OperatingError } from '../../../base/errors.js';
+import { MiB } from '../../../base/limits.js';
 import type { Log } from '../../../base/log.js';
 import type { EndedRequest, RequestAudit } from '../../../frontend/s3/api/audit.js';
 import type { LifecycleAction } from '../../../pool/lifecycle/lifecycle-report.js';
@@ -10,11 +11,15 @@ import { AdminLog, flushInTime, type AuditedFailure } from './admin-log.js';
 import { ownCaller, type AuditCaller } from './caller.js';
 import { FileWriter } from './file-writer.js';
 import type { AuditFilter } from './filter.js';
-import { SPARE_BYTES, UNTRUSTED_SHARE } from './limits.js';
 import { LineQueue } from './line-queue.js';
 import { lineText, timeText, type AuditLineKind } from './line.js';
 import { deletionLines, requestLine, requestText } from './request-line.js';
 import { AuditSearch } from './search.js';
+
+/** The share of the setting `audit-size` that anonymous and refused requests get. */
+const UNTRUSTED_SHARE = 1 / 4;
+/** Lines of requests leave this much free on the system disk, for the working replica and for administrative lines. */
+const SPARE_BYTES = 64 * MiB;
 
 export interface AuditLogOptions {
   readonly folder: string;

@@ -5,9 +5,11 @@
 import { Buffer } from 'node:buffer';
 import { constants, open, stat } from 'node:fs/promises';
 import { asOperatingError } from '../../../base/errors.js';
-import { READ_BYTES } from './limits.js';
+import { LINE_BYTES_MAX } from './limits.js';
 import { filePath, listFiles, type AuditLineKind } from './line.js';
 
+/** The size of one read of a search. It exceeds the longest line. */
+export const READ_BYTES = 2 * LINE_BYTES_MAX;
 const NEWLINE = 0x0a;
 
 /** A place between two lines. */

@@ -10,10 +10,11 @@ import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import { openToAppend } from '../../../base/owned-files.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { ensureFolder, syncFolder, ensureStateFolder } from '../../../pool/config/folders.js';
-import { FILES_PER_KIND } from './limits.js';
 import { filePath, listFiles, type AuditLineKind } from './line.js';
 import { ignoreAbsent, ignoreAsUnknown } from '../../../base/expected-errors.js';
 
+/** A kind's budget is divided into this many files, so a rotation deletes an eighth of its history. */
+const FILES_PER_KIND = 8;
 const NEWLINE = 0x0a;
 const APPEND = constants.O_RDWR | constants.O_APPEND | constants.O_CREAT | constants.O_NOFOLLOW | constants.O_NONBLOCK;
 

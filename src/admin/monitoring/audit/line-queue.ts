@@ -7,10 +7,21 @@ import type { Cancel, Clock } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import type { MessageCipher } from '../../../base/crypto/message-cipher.js';
 import type { OperatingError } from '../../../base/errors.js';
+import { KiB, MiB } from '../../../base/limits.js';
 import type { AppendOptions, FileWriter } from './file-writer.js';
-import { BATCH_BYTES, BATCH_WAIT_MS, KEPT_BYTES_MAX, QUEUE_BYTES_MAX, RETRY_MS } from './limits.js';
 import { LINES_DROPPED, lineText, timeText, type AuditLineKind } from './line.js';
 import { sealLine } from './sealed-line.js';
+
+/** A request's line waits this long for others to join its write. */
+export const BATCH_WAIT_MS = 100;
+/** A write starts at once when this many bytes wait. */
+const BATCH_BYTES = 128 * KiB;
+/** The most bytes of one kind that wait for a write: about 10,000 lines. */
+export const QUEUE_BYTES_MAX = 4 * MiB;
+/** A queue's buffer that a burst has grown beyond this is not used again. */
+const KEPT_BYTES_MAX = 4 * BATCH_BYTES;
+/** The interval between attempts to record a loss of lines while the disk fails. */
+const RETRY_MS = 5000;
 
 export interface LineQueueOptions {
   readonly kind: AuditLineKind;

@@ -3,8 +3,11 @@ import { Buffer } from 'node:buffer';
 import { printableJson } from '../../../base/printable.js';
 import type { EndedRequest } from '../../../frontend/s3/api/audit.js';
 import type { RequestNotes } from '../../../frontend/s3/api/caller.js';
-import { DETAIL_BYTES_MAX, NAME_LENGTH_MAX, PATH_LENGTH_MAX, TEXT_LENGTH_MAX } from './limits.js';
+import { DETAIL_BYTES_MAX, NAME_LENGTH_MAX, TEXT_LENGTH_MAX } from './limits.js';
 import { bounded, type AuditLine, type AuditResult } from './line.js';
+
+/** The longest key or path. It holds a copy's source: a bucket, a key of 1,024 bytes and a version. */
+const PATH_LENGTH_MAX = 1200;
 
 /** A client that encodes the "?" of a presigned URL sends the query as part of the path. */
 const QUERY_IN_PATH =

@@ -9,10 +9,14 @@ import { crashOnBug } from '../../../base/errors.js';
 import type { AuditPage, AuditPositions } from '../api/audit-page.js';
 import { AuditFileReader, START, type AuditFilePosition, type StoredLine } from './file-reader.js';
 import { countDroppedLines, matchesAuditFilter, type AuditFilter, type FoundLine } from './filter.js';
-import { FOLLOW_POLL_MS, PAGE_BYTES_MAX, PAGE_LINES_MAX, PAGE_READS_MAX } from './limits.js';
+import { PAGE_BYTES_MAX, PAGE_LINES_MAX } from './limits.js';
 import { KINDS, type AuditLineKind } from './line.js';
 import { isSealedLine, unsealLine } from './sealed-line.js';
 
+/** The most rounds of reads for one page, so that a search without matches answers in about a second. */
+export const PAGE_READS_MAX = 32;
+/** How often a search that follows the log checks for new lines. */
+const FOLLOW_POLL_MS = 200;
 const TIME_FIELD = /^\{"time":"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z)"/;
 /** The last millisecond of the year 9999. A later time would not sort as text. */
 const TIME_MS_MAX = 253_402_300_799_999;

@@ -21,7 +21,12 @@ import { diskName } from '../health/verdict.js';
 import { conceal } from '../../../pool/process/concealed-log.js';
 import type { EventState, NewEvent } from './event-store.js';
 import { hardwareText } from './hardware.js';
-import { SCRUB_OVERDUE_SECONDS, SETTLE_MS, SLOW_SETTLE_MS, SPACE_ENOUGH_SHARE } from './limits.js';
+import { SCRUB_OVERDUE_SECONDS, SETTLE_MS } from './limits.js';
+
+/** The time after which problems are reported that usually pass by themselves, such as a voter that is catching up. */
+const SLOW_SETTLE_MS = 60_000;
+/** Space that was low stays so until this share of the usable space is free. */
+const SPACE_ENOUGH_SHARE = 0.15;
 
 /** A trouble that holds at present, with the event that would report it. */
 export interface AlertCondition extends NewEvent {

@@ -26,8 +26,14 @@ import {
 import { openNativeDirectory, type NativeDirectory, LOCK_FILE } from '../../../data/disk/device/native-disk.js';
 import { SEVERITIES, type EventReport, type EventSeverity } from '../api/event-report.js';
 import { diskHardwareSchema } from '../api/status-report.js';
-import { EVENTS_MAX, MESSAGE_CHARACTERS_MAX } from './limits.js';
+import { EVENTS_MAX } from './limits.js';
 import { ignoreInCleanup } from '../../../base/expected-errors.js';
+
+/**
+ * The longest message of an event. This keeps a message within the 4096 bytes that ntfy accepts, and a page of events
+ * within one control message.
+ */
+const MESSAGE_CHARACTERS_MAX = 1000;
 
 const severity = v.picklist(SEVERITIES);
 const count = integer(0);

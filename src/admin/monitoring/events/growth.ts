@@ -6,14 +6,25 @@
  * rises is the rate, so a single large copy does not count either.
  */
 import type { Filling } from '../../../copies/backup/common/backup-report.js';
-import {
-  GROWTH_FIRST_DAYS,
-  GROWTH_PEAK_DAYS,
-  GROWTH_SCALES,
-  GROWTH_SPANS,
-  GROWTH_STEP_SHARE,
-  GROWTH_WARNED_FACTOR,
-} from './limits.js';
+import { GROWTH_WARNED_FACTOR } from './limits.js';
+
+/**
+ * Growth is measured over days, weeks and months, because it may come in bursts. The longer it has lasted, the further
+ * ahead it is trusted.
+ */
+const GROWTH_SCALES = [
+  { spanDays: 1, warnedDays: 7 },
+  { spanDays: 7, warnedDays: 30 },
+  { spanDays: 31, warnedDays: 60 },
+] as const;
+/** The number of consecutive spans over which growth is measured. One large copy may touch two of them. */
+const GROWTH_SPANS = 3;
+/** Growth is the rise of the peak of this many days, so that a monthly clean-up is no part of it. */
+const GROWTH_PEAK_DAYS = 31;
+/** A new pool or backup gets this long for its first copy. */
+const GROWTH_FIRST_DAYS = 14;
+/** A change below this share of the free space is not recorded. The slowest growth that matters is 1.7 % a day. */
+const GROWTH_STEP_SHARE = 0.002;
 
 /**
  * The bytes in use by day, oldest first. Days count from 1970, and one without an entry has the use of the entry before

@@ -12,9 +12,12 @@ import { physicalDevices } from '../../../pool/members/devices.js';
 import { probeDisk } from '../health/probe.js';
 import type { EventState } from './event-store.js';
 import { identifyDevice, remembering, SYSTEM_PATHS, unanswered, withSmart, type DevicePaths } from './hardware.js';
-import { SMART_INTERVAL_MS, PRESENCE_INTERVAL_MS } from './limits.js';
+import { SMART_INTERVAL_MS } from './limits.js';
 import type { SmartTypes } from './smart-types.js';
 import { mediumFailure, presentDevices } from './vanished-devices.js';
+
+/** How often sysfs is asked whether the disks' devices still exist. */
+const PRESENCE_INTERVAL_MS = 5000;
 
 export interface HardwareWatchOptions {
   readonly state: EventState;

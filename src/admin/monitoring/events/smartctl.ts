@@ -5,7 +5,13 @@
 import * as v from 'valibot';
 import { integer } from '../../../base/data/schemas.js';
 import type { SmartReadings } from '../api/status-report.js';
-import { HARD_DISK_CELSIUS_WARNED, SSD_CELSIUS_WARNED } from './limits.js';
+
+/**
+ * The temperatures from which a hard disk and an SSD get a warning. Most hard disks are rated for 60 °C, and most SSDs
+ * for 70 °C.
+ */
+const HARD_DISK_CELSIUS_WARNED = 55;
+const SSD_CELSIUS_WARNED = 70;
 
 const maybe = <Schema extends v.GenericSchema>(
   schema: Schema,

@@ -20,8 +20,12 @@ import {
 import { addEvent, closeTrouble, isReported, openTrouble, type EventState } from './event-store.js';
 import { fillingConditions, recordUse } from './filling.js';
 import { JOB_TROUBLE, recordJobs } from './job-events.js';
-import { CLEAR_MS, CLEAR_MS_MAX, SETTLE_MS } from './limits.js';
+import { SETTLE_MS } from './limits.js';
 
+/** A trouble is over once it has been absent this long. The time doubles whenever the trouble soon returns. */
+const CLEAR_MS = 2000;
+/** The limit of that doubling. */
+const CLEAR_MS_MAX = 15 * 60_000;
 /** The key of the trouble that the service manager reports. */
 export const DAEMON_TROUBLE = 'daemon';
 const STATUS_TROUBLE = 'status';

@@ -12,7 +12,12 @@ import { endangeredRows } from '../../../engine/durability/survey/survey.js';
 import { blobKey } from '../../../metadata/index/schema/tables.js';
 import type { MetadataStore } from '../../../engine/namespace/transactions/metadata-store.js';
 import type { PoolCheckResult } from '../../../pool/jobs/check-job.js';
-import { ENDANGERED_LOOKUPS_MAX } from '../limits.js';
+
+/**
+ * The endangered blobs whose class and disks the status looks up in any case. After those, it skips those that can be
+ * neither lost nor the worst, and no longer adds a blob's shards on offline disks to its bad ones.
+ */
+const ENDANGERED_LOOKUPS_MAX = 10_000;
 
 /** How many blobs are endangered, and how badly. */
 export interface DamagedBlobs {

@@ -4,7 +4,14 @@ import { within } from '../../../base/async/waiting.js';
 import type { DiskNumber } from '../../../base/data/ids.js';
 import type { UnreadableData } from '../../../engine/namespace/read/unreadable-data.js';
 import type { CountedContents } from '../../../pool/jobs/disk-contents.js';
-import { LOSS_EXAMINATION_MS, UNREADABLE_COUNTED_MAX } from '../limits.js';
+
+/**
+ * How long one report may read badly damaged blobs to find out whether they are lost. A failing disk takes seconds for
+ * a bad sector.
+ */
+const LOSS_EXAMINATION_MS = 2000;
+/** A report counts at most this many unreadable blobs. Without several disks, most blobs of a pool may be. */
+const UNREADABLE_COUNTED_MAX = 10_000;
 
 export interface UnreadableCount {
   lostBlobs: number;

@@ -3,6 +3,7 @@
  * every command shows its result (I8). Each problem has a level, and the pool's health is the worst level. A pool is
  * `good` only if it is open, its disks have just answered, and no problem was found.
  */
+import { MiB } from '../../../base/limits.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
 import type { Membership } from '../../../data/disk/identity/membership.js';
@@ -17,9 +18,19 @@ import type {
 } from '../api/status-report.js';
 import { whileOfflineText } from '../../../base/values/disk-text.js';
 import { droppedText } from '../api/targets-text.js';
-import { DISK_FREE_BYTES_MIN, FREE_INODES_MIN, POOL_FREE_BYTES_MIN, STATE_FREE_BYTES_MIN } from '../limits.js';
+import { POOL_FREE_BYTES_MIN } from '../limits.js';
 import type { FileSystemState } from './probe.js';
 import type { UnreadableCount } from './unreadable-count.js';
+
+/**
+ * The free inodes that a disk's file system should have. A disk needs a few new files at a time (segment, log, replica,
+ * index backup), and frees and reuses single inodes all the time.
+ */
+const FREE_INODES_MIN = 16;
+/** With less space than this, counting its reserve file, a disk cannot extend its log or its replica for long. */
+const DISK_FREE_BYTES_MIN = 1 * MiB;
+/** The working replica's write-ahead log needs about this much space to grow. */
+const STATE_FREE_BYTES_MIN = 16 * MiB;
 
 /** What the health depends on for one disk. */
 export interface DiskFacts {

@@ -5,7 +5,10 @@
 import { Counter, Gauge, Registry, type Metric } from 'prom-client';
 import type { OperationStats } from '../../../frontend/api/mount.js';
 import type { PoolHealth } from '../api/status-report.js';
-import { BUCKET_EXPONENT_MAX, BUCKET_EXPONENT_MIN } from './limits.js';
+
+/** The first and last bucket of a latency histogram end at 2^4 µs and at 2^25 µs, which is about half a minute. */
+const BUCKET_EXPONENT_MIN = 4;
+const BUCKET_EXPONENT_MAX = 25;
 
 type Labels = Readonly<Record<string, string | number>>;
 /** A value that is not known is left out. */

@@ -4,8 +4,12 @@ import { repeatEvery } from '../../../base/async/repeat-every.js';
 import type { TrafficCounters } from '../../../base/data/traffic.js';
 import type { OperationStats } from '../../../frontend/api/mount.js';
 import type { TrafficHistory, TrafficRates } from '../api/traffic-report.js';
-import { SAMPLE_INTERVAL_MS, SAMPLES_KEPT } from './limits.js';
 import type { FrontEndSources } from './sources.js';
+
+/** The interval between two samples of the traffic history. */
+export const SAMPLE_INTERVAL_MS = 2000;
+/** The samples in the traffic history, which cover ten minutes. An answer with all of them takes about 100 KiB. */
+export const SAMPLES_KEPT = 300;
 
 const S3_READS = ['GetObject'];
 const S3_WRITES = ['PutObject', 'PostObject', 'UploadPart'];

@@ -11,9 +11,12 @@ import type { Pool } from '../../../pool/pool.js';
 import type { AwaitingReport, ClassDescription, ClassReport } from '../api/class-report.js';
 import type { DiskReport, StatusReport } from '../api/status-report.js';
 import type { ClassFacts, HealthFacts } from '../health/verdict.js';
-import { AWAITING_FILES_COUNTED, PROBE_WAIT_MS } from '../limits.js';
+import { PROBE_WAIT_MS } from '../limits.js';
 import { type SurvivalEvidence, PoolSurvival } from './pool-survival.js';
 import { isSpaceUnknown } from './space-status.js';
+
+/** The status counts at most this much of the queue of conversions, which takes a fraction of a second. */
+const AWAITING_FILES_COUNTED = 50_000;
 
 export function describeClass({ settings }: Pool, row: ClassRow): ClassDescription {
   const compression = formatCompression(row.number === 0 ? settings.compressionLevel : row.compressionLevel);

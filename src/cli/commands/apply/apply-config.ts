@@ -2,13 +2,16 @@
 import { Buffer } from 'node:buffer';
 import { gzipSync } from 'node:zlib';
 import { partitionItem, type ApplyMode, type ApplyProgress, type ApplyFinding } from '../../../admin/apply/entries.js';
-import { FILE_CONTENTS_BYTES_MAX, FILE_ENTRIES_MAX, PACKED_CONTENTS_BYTES_MAX } from '../../../admin/limits.js';
+import { FILE_CONTENTS_BYTES_MAX, FILE_ENTRIES_MAX } from '../../../admin/limits.js';
 import type { AnswerOf, DaemonClient } from '../../../admin/operations.js';
 import { errnoName, errnoNumber, OperatingError, refuse, type ErrnoName } from '../../../base/errors.js';
 import type { Output } from '../../shared/output.js';
 import { withPlace, type Config } from './config-file.js';
 import { fileContents } from './file-entries.js';
 import type { Mistake } from './yaml-file.js';
+
+/** The size of that JSON after gzip. */
+const PACKED_CONTENTS_BYTES_MAX = 750 * 1024;
 
 export type ApplyOptions = Partial<ApplyMode>;
 

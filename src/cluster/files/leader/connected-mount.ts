@@ -9,7 +9,6 @@ import { serialiseError } from '../../../base/serialised-error.js';
 import type { Attributes, Ino, Namespace, RecordChange } from '../../../engine/namespace/api/namespace.js';
 import { isControlInode } from '../../../frontend/fuse/session/control-directory.js';
 import type { CallChannel, ReceivedCall } from '../call-channel.js';
-import { CHANGED_INODES_MAX } from '../limits.js';
 import { findMethod, type ChangeHeader, type FileCallAnswer, type MountHello, type Success } from '../protocol.js';
 import { bucketCalls } from './bucket-calls.js';
 import { showAttributes, type AnswerNotes, type CallContext } from './call-context.js';
@@ -20,6 +19,9 @@ import type { Session } from './session.js';
 import { sessionCalls, sessionChanges, type Connected } from './session-calls.js';
 import { snapshotCalls } from './snapshot-calls.js';
 import { StagedBlobs } from './staged-blobs.js';
+
+/** The answer to a change brings the new attributes of this many inodes. A rename changes four. */
+const CHANGED_INODES_MAX = 4;
 
 /** The calls whose answers say nothing about the files. */
 const UNCONFIRMED: ReadonlySet<string> = new Set(['reopen', 'claim', 'stage', 'discard', 'awaitRecalls']);

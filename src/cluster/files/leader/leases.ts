@@ -7,8 +7,16 @@ import type { Clock } from '../../../base/async/clock.js';
 import type { EntryName, Ino } from '../../../engine/namespace/api/namespace.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import type { CallChannel } from '../call-channel.js';
-import { EVICTED_INODES, LEASE_MS, LEASED_INODES_MAX, RECALLS_MAX, RECENT_CHANGES_MAX } from '../limits.js';
+import { LEASE_MS } from '../limits.js';
 import type { Recall } from '../protocol.js';
+
+/** The inodes that a leader remembers for one mount, at about 40 bytes each, and how many it recalls beyond that. */
+const LEASED_INODES_MAX = 200_000;
+const EVICTED_INODES = 1000;
+/** A mount that leaves more recalls unanswered loses its connection. */
+const RECALLS_MAX = 10_000;
+/** The latest changes of inodes that a leader remembers, to find the answers that they have overtaken. */
+const RECENT_CHANGES_MAX = 16_384;
 
 /** The lease of one mount. */
 export class MountLease {

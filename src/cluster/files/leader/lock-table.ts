@@ -6,8 +6,11 @@ import type { MetadataStore } from '../../../engine/namespace/transactions/metad
 import type { MetadataTransaction } from '../../../engine/namespace/transactions/metadata-transaction.js';
 import type { LockRequest } from '../../../frontend/api/shared-files.js';
 import { encodeFileLocks, fileLocksKey, type FileLock } from '../../../metadata/index/schema/mount-rows.js';
-import { FILE_LOCKS_MAX, MOUNT_LOCKS_MAX } from '../limits.js';
 import { applyLockRequest, conflicts, hasSameOwner } from './lock-ranges.js';
+
+/** The ranges that one mount may lock in one file, which are one row, and in one partition. */
+const FILE_LOCKS_MAX = 1024;
+const MOUNT_LOCKS_MAX = 65_536;
 
 type MountId = number;
 

@@ -10,7 +10,10 @@ import { opensForWrite } from '../../../engine/namespace/api/modes.js';
 import type { Ino, Namespace, OpenHandle } from '../../../engine/namespace/api/namespace.js';
 import type { RemoteFiles } from '../../../engine/namespace/files/remote-files.js';
 import type { RoomGrant } from '../../../engine/namespace/write/grant.js';
-import { FIRST_GRANT_BYTES, OPEN_FILES_MAX } from '../limits.js';
+import { FIRST_GRANT_BYTES } from '../limits.js';
+
+/** The files that one mount may have open. Each costs the leader a few hundred bytes. */
+const OPEN_FILES_MAX = 100_000;
 
 /** An open file, or an inode that is only held. */
 interface Open {

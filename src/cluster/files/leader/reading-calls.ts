@@ -4,10 +4,12 @@ import { FUSE_IO_BYTES_MAX } from '../../../base/limits.js';
 import { opensForWrite, truncatesOnOpen } from '../../../engine/namespace/api/modes.js';
 import type { DirectoryEntry, Ino, OpenHandle } from '../../../engine/namespace/api/namespace.js';
 import type { Describe } from '../../../frontend/api/mount.js';
-import { LISTED_ENTRIES_MAX } from '../limits.js';
 import type { RepeatableCalls, Served } from '../protocol.js';
 import { findSplitPath } from './bucket-calls.js';
 import { showAttributes, showLookedUp, type CallContext } from './call-context.js';
+
+/** The entries in one answer to a listing. The kernel usually asks for a page, which holds at most 128. */
+export const LISTED_ENTRIES_MAX = 128;
 
 /** Notes an answer about the entries of a directory. */
 async function showDirectory({ pool, notes }: CallContext, ino: Ino): Promise<void> {

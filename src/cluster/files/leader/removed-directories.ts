@@ -8,8 +8,9 @@ import { isErrno, refuse } from '../../../base/errors.js';
 import { isDirectory } from '../../../engine/namespace/api/modes.js';
 import type { Attributes, Ino } from '../../../engine/namespace/api/namespace.js';
 import type { ReceivedCall } from '../call-channel.js';
-import { REMOVED_DIRECTORIES_MAX } from '../limits.js';
 
+/** The removed directories that a leader remembers, at about 300 bytes each. */
+const REMOVED_DIRECTORIES_MAX = 16_384;
 const ASKING = ['lookup', 'getattr', 'readdir', 'getxattr', 'listxattr'];
 const CHANGING = ['setattr', 'setxattr', 'removexattr', 'symlink', 'mknod', 'mkdir', 'unlink', 'rmdir'];
 /** The positions of the arguments that may be directories. */

@@ -10,10 +10,13 @@ import {
   type ReceiptRow,
   type SessionRow,
 } from '../../../metadata/index/schema/mount-rows.js';
-import { RECEIPT_SLOTS, RECENT_RECEIPTS_MAX } from '../limits.js';
+import { RECEIPT_SLOTS } from '../limits.js';
 import type { ChangeHeader } from '../protocol.js';
 import { MountLease } from './leases.js';
 import { SessionFiles } from './open-files.js';
+
+/** The receipts that a leader remembers beyond the slots. The kernel resends at most half as many requests. */
+const RECENT_RECEIPTS_MAX = 2048;
 
 export class Session {
   readonly files = new SessionFiles();

@@ -16,11 +16,15 @@ import {
   type SessionRow,
 } from '../../../metadata/index/schema/mount-rows.js';
 import type { CallChannel } from '../call-channel.js';
-import { LEASE_MS, RECEIPTS_MS, RENEWAL_MS, SESSION_MS } from '../limits.js';
+import { LEASE_MS, RENEWAL_MS } from '../limits.js';
 import { Leases } from './leases.js';
 import { LockTable } from './lock-table.js';
 import { Session } from './session.js';
 
+/** A silent mount loses its locks after this time. It outlasts a short failure of the network. */
+export const SESSION_MS = 30_000;
+/** The receipts of a silent mount are kept this long, which is much longer than it repeats a call. */
+export const RECEIPTS_MS = 600_000;
 /** A session that begins anew must not get the generation of an earlier one. */
 const GENERATIONS = 2 ** 40;
 

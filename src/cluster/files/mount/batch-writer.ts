@@ -11,7 +11,6 @@ import { ignoreOptionalStep } from '../../../base/expected-errors.js';
 import { laterThan } from '../../../engine/namespace/api/file-times.js';
 import { privilegesLost } from '../../../engine/namespace/api/modes.js';
 import type { Attributes, Ino } from '../../../engine/namespace/api/namespace.js';
-import { BATCH_MS } from '../limits.js';
 import type { SentBatch } from '../protocol.js';
 import { Batch, type FileWrite } from './batch.js';
 import type { DirectData } from './direct-data.js';
@@ -20,6 +19,8 @@ import type { RemotePartition } from './remote-partition.js';
 import type { LostWrites } from './write-errors.js';
 import type { JournaledBatch, WriteJournal } from './write-journal.js';
 
+/** The writes to a file that stays open are sent after this time. */
+export const BATCH_MS = 1000;
 const SECTOR_BYTES = 512;
 
 /** What all writers of a mount share. */

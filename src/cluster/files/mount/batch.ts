@@ -4,9 +4,10 @@ import type { Time } from '../../../base/async/clock.js';
 import type { BufferPool } from '../../../base/data/buffers.js';
 import { KiB } from '../../../base/limits.js';
 import type { OpenHandle } from '../../../engine/namespace/api/namespace.js';
-import { BATCH_RANGES_MAX } from '../limits.js';
 import type { SentCaller } from '../protocol.js';
 
+/** The separate ranges of one batch. One transaction can write them all. */
+const BATCH_RANGES_MAX = 256;
 /** A longer batch takes a buffer of the pool. */
 const OWN_BUFFER_BYTES_MAX = 256 * KiB;
 const NO_BYTES = Buffer.alloc(0);

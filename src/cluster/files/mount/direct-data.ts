@@ -4,13 +4,17 @@ import { Semaphore } from '../../../base/async/semaphore.js';
 import type { BufferPool } from '../../../base/data/buffers.js';
 import { refuse } from '../../../base/errors.js';
 import { ignoreOptionalStep } from '../../../base/expected-errors.js';
+import { KiB } from '../../../base/limits.js';
 import type { BlobSender } from '../../../data/storage/api/direct.js';
 import type { DirectStores } from '../../../data/storage/direct/direct-stores.js';
 import type { OpenHandle } from '../../../engine/namespace/api/namespace.js';
 import type { LocatedBytes } from '../../../engine/namespace/files/remote-files.js';
-import { DIRECT_RANGE_BYTES_MIN, DIRECT_WRITES_MAX } from '../limits.js';
+import { DIRECT_WRITES_MAX } from '../limits.js';
 import type { CallsToMount, Served } from '../protocol.js';
 import type { LeaderLink } from './leader-link.js';
+
+/** A shorter range passes through the leader, which needs fewer round trips. */
+export const DIRECT_RANGE_BYTES_MIN = 512 * KiB;
 
 /** The result of a read. */
 export interface ReadBytes {

@@ -2,8 +2,11 @@
 import type { Clock } from '../../../base/async/clock.js';
 import { ignoreCodes } from '../../../base/expected-errors.js';
 import type { OpenHandle } from '../../../engine/namespace/api/namespace.js';
-import { FIRST_GRANT_BYTES, GRANT_GROWTH, GRANT_USE_MS } from '../limits.js';
+import { FIRST_GRANT_BYTES, GRANT_GROWTH } from '../limits.js';
 import type { LeaderLink } from './leader-link.js';
+
+/** A mount stops using a grant after this time, so that its batches arrive before the leader takes the room back. */
+const GRANT_USE_MS = 3000;
 
 export class GrantedRoom {
   #bytes = 0;

@@ -11,9 +11,11 @@ import type { Clock } from '../../../base/async/clock.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
 import type { EntryName, Ino } from '../../../engine/namespace/api/namespace.js';
 import { SHARED_VALIDITY_SECONDS, type KernelNotifier } from '../../../frontend/api/shared-files.js';
-import { CACHED_ITEMS_MAX, KERNEL_DELAY_MS, NAME_NOTIFICATIONS_MAX } from '../limits.js';
+import { CACHED_ITEMS_MAX, KERNEL_DELAY_MS } from '../limits.js';
 import { KernelSizes } from './kernel-sizes.js';
 
+/** The notifications about names that are in flight. Each may block a thread, of which those about pages need some. */
+const NAME_NOTIFICATIONS_MAX = 16;
 /** How long the kernel may use what a reply has brought. */
 export const KERNEL_VALIDITY_MS = 1000 * SHARED_VALIDITY_SECONDS + KERNEL_DELAY_MS;
 

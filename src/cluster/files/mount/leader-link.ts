@@ -17,14 +17,10 @@ import { CallChannel, type ReceivedCall } from '../call-channel.js';
 import {
   FILE_CALLS_MAX,
   FILE_MESSAGE_BYTES_MAX,
-  LEADER_WAIT_MS,
-  LEASE_MARGIN_MS,
   LEASE_MS,
   RECEIPT_SLOTS,
   RENEWAL_MS,
-  REOPENED_FILES_MAX,
   RETRY_HOLD_MS,
-  SILENT_LEADER_MS,
 } from '../limits.js';
 import {
   FILES_SERVICE,
@@ -42,6 +38,18 @@ import {
   type Success,
 } from '../protocol.js';
 import type { MountRecord } from './mount-record.js';
+
+/** The files that one call opens again. */
+const REOPENED_FILES_MAX = 1000;
+/**
+ * How long a call waits for a leader. Few programs repeat a call that has failed, so this is much longer than the wait
+ * of an S3 request.
+ */
+export const LEADER_WAIT_MS = 120_000;
+/** A mount ends its lease this much earlier, because the kernel's timers are coarse and clocks run differently. */
+const LEASE_MARGIN_MS = 500;
+/** A mount whose renewal has no answer for this long connects again, because TCP may have backed off for minutes. */
+const SILENT_LEADER_MS = 10_000;
 
 /** What a link needs of the mount. */
 export interface LinkUser {

@@ -3,9 +3,10 @@ import { refuse } from '../../../base/errors.js';
 import type { Ino, OpenHandle } from '../../../engine/namespace/api/namespace.js';
 import type { KernelNotifier, LockRequest, SharedFiles } from '../../../frontend/api/shared-files.js';
 import type { FileLock } from '../../../metadata/index/schema/mount-rows.js';
-import { LOCK_RETRY_MS } from '../limits.js';
 import type { MountedPartitions } from './partitions.js';
 
+/** A mount that waits for a lock asks again after this time, in case the leader's notice was lost. */
+const LOCK_RETRY_MS = 1000;
 const LAST_OFFSET = 2n ** 63n - 1n;
 
 export class RemoteLocks implements SharedFiles {

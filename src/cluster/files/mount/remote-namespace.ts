@@ -21,7 +21,7 @@ import type {
 import { isControlInode } from '../../../frontend/fuse/session/control-directory.js';
 import { isSnapshotInode } from '../../../frontend/fuse/session/snapshot-directory.js';
 import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
-import { HOLD_ATTEMPTS_MAX, RETRY_HOLD_MS } from '../limits.js';
+import { RETRY_HOLD_MS } from '../limits.js';
 import type { ChangingCalls, FileCalls, SentCaller } from '../protocol.js';
 import { ClusterTree } from './cluster-tree.js';
 import { localIno } from './inode-numbers.js';
@@ -29,6 +29,9 @@ import { hasWriter, type MountedFile } from './open-inodes.js';
 import { MountedPartitions, type PartitionsOptions } from './partitions.js';
 import { MountedFiles, sentCaller, findSetGroup } from './remote-files.js';
 import { RemoteLocks } from './remote-locks.js';
+
+/** How often a lookup follows a file that other hosts keep replacing. */
+const HOLD_ATTEMPTS_MAX = 20;
 
 type Created = { attributes: Attributes; handle: OpenHandle };
 

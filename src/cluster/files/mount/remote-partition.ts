@@ -3,14 +3,17 @@
  * methods take and return the inode numbers of the mount.
  */
 import type { Buffer } from 'node:buffer';
+import { KiB } from '../../../base/limits.js';
 import { isDirectory, isRegular, S_ISGID, S_ISUID } from '../../../engine/namespace/api/modes.js';
 import type { Attributes, DirectoryEntry, EntryName, Ino } from '../../../engine/namespace/api/namespace.js';
-import { CACHED_VALUE_BYTES_MAX } from '../limits.js';
 import type { ChangingCalls, FileCalls, Recall, SplitPath, Success } from '../protocol.js';
 import { inoInMount, localIno } from './inode-numbers.js';
 import { KERNEL_VALIDITY_MS, type KernelCaches } from './kernel-caches.js';
 import type { LeaderLink, OnSuccess, Result } from './leader-link.js';
 import { LeaseCache, type InodeValues } from './lease-cache.js';
+
+/** A larger extended attribute is not cached. */
+const CACHED_VALUE_BYTES_MAX = 1 * KiB;
 
 /** What a partition has in a directory. If `split` is set, other partitions have more. */
 export interface DirectoryPart<T> {

@@ -10,16 +10,20 @@
 import { rm } from 'node:fs/promises';
 import { isErrno, refuse } from '../../../base/errors.js';
 import { ignoreCodes } from '../../../base/expected-errors.js';
+import { MiB } from '../../../base/limits.js';
 import type { Log } from '../../../base/log.js';
 import type { EtcdAdmin, EtcdMember } from '../../etcd/etcd-admin.js';
 import { activeHosts, type HostList, type HostRecord, type Hosts } from '../../registry/hosts.js';
 import type { HostConnection, Waiting } from '../machine/connection.js';
 import { etcdFolder, type Host, hostLogPath, type HostAddress, updateFile, serviceUrl } from '../machine/host.js';
-import { HOSTS_MIN, UNUSED_BYTES_MIN } from '../machine/limits.js';
+import { HOSTS_MIN } from '../machine/limits.js';
 import { ensureEtcd, hasEtcdData, stopEtcd } from './process.js';
 import { checkMayJoin, installedRelease } from './releases.js';
 import { checkUpgrade } from './upgrade.js';
 import { evensVotes, nextVoter, spareVoter, wantedMembers } from './vote-plan.js';
+
+/** A member of etcd is defragmented when more than half of its file, and at least this much, is unused. */
+const UNUSED_BYTES_MIN = 128 * MiB;
 
 /** Returns the member of etcd that has this host's peer URL. */
 export const findEtcdMember = (members: readonly EtcdMember[], place: HostAddress): EtcdMember | undefined =>

@@ -8,11 +8,17 @@ import { existsOrThrow } from '../../../base/owned-files.js';
 import type { KeyValueStore } from '../../api/key-value.js';
 import type { EtcdMember } from '../../etcd/etcd-admin.js';
 import { etcdFolder, type Host, hostLogPath, serviceUrl } from '../machine/host.js';
-import { ETCD_LOG_BYTES_MAX, ETCD_SNAPSHOT_ENTRIES, ETCD_STOP_MS } from '../machine/limits.js';
+import { ETCD_LOG_BYTES_MAX, ETCD_SNAPSHOT_ENTRIES } from '../machine/limits.js';
 import { findProcess, pidFile, startProcess, stopProcess } from '../machine/processes.js';
 import { findEtcd, formatRelease, installedRelease, type EtcdRelease } from './releases.js';
 import { checkUpgrade, noteRelease } from './upgrade.js';
 import { ignoreAbsent } from '../../../base/expected-errors.js';
+
+/**
+ * How long etcd gets to stop before it is killed. After SIGTERM, a leader of etcd tries to hand over to members that
+ * may be stopping too. All that it acknowledged is durable.
+ */
+const ETCD_STOP_MS = 3000;
 
 export const hasEtcdData = (host: Host): Promise<boolean> => existsOrThrow(join(etcdFolder(host), 'member', 'wal'));
 export const stopEtcd = (host: Host): Promise<void> => stopProcess(host, 'etcd', ETCD_STOP_MS);

@@ -30,10 +30,16 @@ import {
   SERVICES,
   serviceUrl,
 } from './host.js';
-import { ADMISSION_BYTES_MAX, PORT_MS, SKEW_SECONDS_MAX } from './limits.js';
+import { PORT_MS } from './limits.js';
 import { reviveError, serialisedErrorSchema } from '../../../base/serialised-error.js';
 import { ignoreDisconnect } from '../../../base/expected-errors.js';
 
+/**
+ * A new host's clock may differ by this much. The stores refuse requests at 15 minutes, so this leaves room for drift.
+ */
+const SKEW_SECONDS_MAX = 60;
+/** A request to join, and its answer. The list of the largest cluster's members is far smaller. */
+const ADMISSION_BYTES_MAX = 64 * 1024;
 const PREFIX = 'ostraka-invitation-1.';
 /** An earlier release refuses this one. It would create the partitions without their encryption and their zones. */
 const STRICT_PREFIX = 'ostraka-invitation-2.';

@@ -12,11 +12,21 @@ import { isIP } from 'node:net';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
+import { DAY_MS } from '../../../base/limits.js';
 import { existsOrThrow } from '../../../base/owned-files.js';
 import { replacePrivateFile } from '../../../pool/config/folders.js';
 import { alternativeName, type Host } from './host.js';
-import { AUTHORITY_MS, BACKDATE_MS, CERTIFICATE_MS } from './limits.js';
 import { ignoreOptionalStep } from '../../../base/expected-errors.js';
+
+/**
+ * How long a host's certificate is valid. It is renewed after half of this time, or when a host starts with an older
+ * one.
+ */
+const CERTIFICATE_MS = 365 * DAY_MS;
+/** How long the certificate of the cluster's authority is valid. The authority is never replaced. */
+const AUTHORITY_MS = 100 * 365 * DAY_MS;
+/** Certificates are valid from this long before they were made, for hosts whose clocks lag. */
+const BACKDATE_MS = DAY_MS;
 
 type Signer = Pick<Host, 'files'>;
 /** The contents of the files in openssl's working directory, by name. */

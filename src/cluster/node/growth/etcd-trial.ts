@@ -1,10 +1,12 @@
 /** Tests whether an etcd can serve a cluster. */
 import { isErrno, OperatingError } from '../../../base/errors.js';
+import { LOG_ENTRY_BYTES_MAX, KiB } from '../../../base/limits.js';
 import { COMPACTION_HINT, type KeyValueStore } from '../../api/key-value.js';
 import { TRIAL_KEY } from '../../api/keys.js';
-import { REQUEST_BYTES_MAX } from '../../log/limits.js';
 import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
+/** The largest request to etcd: the largest entry, and the head that is written with it. */
+const REQUEST_BYTES_MAX = LOG_ENTRY_BYTES_MAX + 4 * KiB;
 const ETCD_VERSION_MIN = { major: 3, minor: 4 } as const;
 /** The lease removes the trial's key if the command is interrupted. */
 const TRIAL_LEASE_SECONDS = 60;

@@ -21,7 +21,6 @@ import { FILES_SERVICE } from '../../files/protocol.js';
 import { BucketClaims } from '../../partitions/bucket-claims.js';
 import { BucketMap } from '../../partitions/bucket-map.js';
 import { CALL_SERVICE, PartitionCaller, serveCalls, type CallServer } from '../../partitions/calls.js';
-import { COPIES_MAX, HANDOVER_DELAY_MS, HANDOVER_POLL_MS, SLOW_WRITE_MS } from '../../partitions/limits.js';
 import { introduceIfNew, type Templates } from '../../partitions/new-partition.js';
 import { remoteSource, sourceMethods, type SourceMethods } from '../../partitions/remote-source.js';
 import { CopiedAccounts, OwnedAccounts, type AccountsCopy } from '../../partitions/shared-accounts.js';
@@ -58,6 +57,17 @@ import { readPartition } from './read-partition.js';
 import { LenderStores } from './lender-stores.js';
 import { OPERATOR_SERVICE } from '../../../admin/servers/console-runner.js';
 import { summariseBucket } from '../../../frontend/s3/api/partition.js';
+
+/** The copies that read from other partitions at one time, which bounds their ranges to 128 MiB. */
+const COPIES_MAX = 16;
+/** A write that has run this long may not finish within the grace period of a handover. */
+const SLOW_WRITE_MS = 5000;
+/**
+ * The longest that slow writes may put off a handover. With the grace period it stays below the five minutes that a
+ * service has to stop.
+ */
+const HANDOVER_DELAY_MS = 180_000;
+const HANDOVER_POLL_MS = 50;
 
 export interface PartitionFrontOptions extends Pick<NodeDependencies, 'kv' | 'peers' | 'log'> {
   /** The name of the cluster. */

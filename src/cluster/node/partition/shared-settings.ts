@@ -12,7 +12,6 @@ import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import type { KeyValueStore, StoredValue } from '../../api/key-value.js';
 import { SETTINGS_PREFIX } from '../../api/keys.js';
-import { MACHINES_REREAD_MS } from '../../limits.js';
 import { problemsOfCluster } from '../../registry/problems.js';
 import { decodeRegistryRecord, encodeRegistryRecord } from '../../registry/records.js';
 import { listPartitions, readRegistry, type ClusterRegistry } from '../../registry/registry.js';
@@ -37,6 +36,9 @@ import {
   type ScheduleChange,
 } from '../../../pool/jobs/snapshot-schedule.js';
 import { budgetOfInherited, type InheritedSchedule } from '../../../pool/jobs/snapshot-scheduler.js';
+
+/** A leader reads the states of the hosts and of etcd's members this often, for its alerts. */
+const MACHINES_REREAD_MS = 15_000;
 
 const S3 = 's3';
 const ALERTS = 'alerts';

@@ -8,14 +8,7 @@
  */
 import { inParallel } from '../../../base/async/in-parallel.js';
 import { plural } from '../../../base/plural.js';
-import {
-  INSPECTIONS_MAX,
-  METADATA_COPIES,
-  NAMED_POINTS_MAX,
-  PROBLEMS_MAX,
-  REQUESTS_MAX,
-  SUSPECTS_MAX,
-} from '../limits.js';
+import { INSPECTIONS_MAX, METADATA_COPIES, PROBLEMS_MAX, REQUESTS_MAX, SUSPECTS_MAX } from '../limits.js';
 import type { Checked, RepositoryCheckOptions, DamagedPoint, RepositoryFindings, RepositoryHeader } from './api.js';
 import { DamagedPoints } from './damaged-points.js';
 import { headerProblems, repairHeader } from './header.js';
@@ -36,6 +29,8 @@ import { hasWholeSize } from './packs/pack-reader.js';
 import type { RepositoryDependencies } from './dependencies.js';
 import { RepositoryRepair, type Repaired } from './repair.js';
 
+/** A check names the missing files of this many points, the newest first. */
+const NAMED_POINTS_MAX = 4;
 /** In the progress, walking a node counts as much as reading this many bytes. */
 const NODE_BYTES = 2048;
 

@@ -2,7 +2,7 @@
 import { assert } from '../../../base/assert.js';
 import { inParallel } from '../../../base/async/in-parallel.js';
 import type { NodeId } from '../../../engine/namespace/api/tree-changes.js';
-import { REQUESTS_MAX, SCAN_SHARE } from '../limits.js';
+import { REQUESTS_MAX } from '../limits.js';
 import type { RepositoryDependencies } from './dependencies.js';
 import type { TreeReference } from './log.js';
 import { addExtent, type PackExtent, packRunNumber } from './packs/pack-format.js';
@@ -14,6 +14,9 @@ import type { Slice } from './chunks/cutter.js';
 import { PointScan } from './point-scan.js';
 import { type ReuseRules, UsableExtents } from './usable-extents.js';
 import type { Window } from './chunks/windows.js';
+
+/** A base that is older than the index is read once, when a transfer brings this share of its size as new chunks. */
+const SCAN_SHARE = 0.01;
 
 export interface ChunkStoreOptions extends ReuseRules, Pick<IncomingOptions, 'onScan'> {
   /** The base, or without one the newest point. */

@@ -5,7 +5,7 @@
 import { Buffer } from 'node:buffer';
 import { inParallel } from '../../../base/async/in-parallel.js';
 import { isErrno } from '../../../base/errors.js';
-import { MARKS_MAX, METADATA_COPIES, PACK_MARKS, REQUESTS_MAX, VISITED_MAX } from '../limits.js';
+import { MARKS_MAX, METADATA_COPIES, REQUESTS_MAX, VISITED_MAX } from '../limits.js';
 import type { RepositoryDependencies } from './dependencies.js';
 import {
   addRange,
@@ -18,6 +18,9 @@ import {
 } from './packs/pack-format.js';
 import { ACCOUNTS, decodePiece, rowNodeId, rowKind, ROW } from './rows.js';
 import { nodeExtent, type NodeRef, type TreeNode } from './tree.js';
+
+/** What a marked pack costs, in ranges. */
+const PACK_MARKS = 8;
 
 export interface MarkOptions {
   /** Gets the failure to read a node. If it returns, marking continues without what lies below that node. */

@@ -12,12 +12,15 @@ import type { NodeAttributes, NodeId, NodeLink, StructureChange } from '../../..
 import { IdSet } from '../../../base/data/id-set.js';
 import { nameFromStored } from '../../../base/printable.js';
 import { type Included, includedNames } from '../../../engine/namespace/api/included-paths.js';
-import { ENTRIES_AT_ONCE, REQUESTS_MAX, TREE_NODE_BYTES } from '../limits.js';
+import { REQUESTS_MAX, TREE_NODE_BYTES } from '../limits.js';
 import type { TreeReference } from './log.js';
 import type { RepositoryDependencies } from './dependencies.js';
 import * as rows from './rows.js';
 import { type BackupLink, type BackupFilePiece, ROW, rowKey } from './rows.js';
 import { nodeExtent, type NodeRef, type TreePage } from './tree.js';
+
+/** The entries of a directory whose nodes are fetched together. */
+const ENTRIES_AT_ONCE = 4096;
 
 /** One item of a walk: a change of the tree's structure, or a range of a file with its extent. */
 export type PointWalkStep = StructureChange | (BackupFilePiece & { readonly kind: 'piece' });

@@ -5,7 +5,7 @@
 import { inParallel } from '../../../base/async/in-parallel.js';
 import type { FileRangeReader } from '../../../engine/namespace/api/mirrors.js';
 import type { NodeId } from '../../../engine/namespace/api/tree-changes.js';
-import { REPAIR_PIECES_MAX, UPLOADS_MAX } from '../limits.js';
+import { UPLOADS_MAX } from '../limits.js';
 import type { Marks } from './marks.js';
 import {
   addRange,
@@ -21,6 +21,9 @@ import { PackBuilder } from './packs/pack-writer.js';
 import type { RepositoryDependencies } from './dependencies.js';
 import { decodePiece, rowNodeId, rowKind, ROW } from './rows.js';
 import type { NodeRef } from './tree.js';
+
+/** The ranges of files that a repair collects in one scan of the trees, about 20 MiB. */
+const REPAIR_PIECES_MAX = 100_000;
 
 /** A point whose files the pool still has. */
 export interface RepairSource {

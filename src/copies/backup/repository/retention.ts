@@ -4,11 +4,16 @@
  */
 import { inParallel } from '../../../base/async/in-parallel.js';
 import { headerObjects } from './header.js';
-import { REQUESTS_MAX, RETENTION_MARGIN, RETENTION_SLACK } from '../limits.js';
+import { REQUESTS_MAX } from '../limits.js';
 import { Marks } from './marks.js';
 import { coversAll, type ListedPack, listPacks, type PackObject, packRunPrefix } from './packs/pack-format.js';
 import type { RepositoryDependencies } from './dependencies.js';
 import type { NodeRef } from './tree.js';
+
+/** Retention is extended by this share more than needed, so that most transfers extend only their own packs. */
+const RETENTION_SLACK = 0.5;
+/** The share of the retention that allows for the time of the extension, and for a store whose clock is ahead. */
+const RETENTION_MARGIN = 0.1;
 
 /**
  * Returns the newest generations that are authentic and hold the needed ranges, oldest first. If there are too few, it

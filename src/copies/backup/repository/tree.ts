@@ -8,10 +8,13 @@ import { LRUCache } from 'lru-cache';
 import { inParallel } from '../../../base/async/in-parallel.js';
 import { ByteReader, ByteWriter, DecodeError } from '../../../base/data/bytes.js';
 import { countBelow, rank } from '../../../base/data/sorted.js';
-import { MERGE_WIDTH, NODE_CACHE_BYTES, TREE_NODE_BYTES } from '../limits.js';
+import { NODE_CACHE_BYTES, TREE_NODE_BYTES } from '../limits.js';
 import { type PackExtent, getExtent, putPackExtent } from './packs/pack-format.js';
 import { ignoreDamage, type PackReader } from './packs/pack-reader.js';
 import type { PackWriter } from './packs/pack-writer.js';
+
+/** The children of one branch that are updated at a time. */
+const MERGE_WIDTH = 8;
 
 /** The encoded extent of a node. It is empty for the empty tree. */
 export type NodeRef = string;

@@ -1,6 +1,6 @@
 /** Decides whether a new point may use extents that the index names. */
 import { LRUCache } from 'lru-cache';
-import { SUSPECTS_MAX, USABLE_CACHE_BOUNDS } from '../limits.js';
+import { SUSPECTS_MAX } from '../limits.js';
 import type { RepositoryDependencies } from './dependencies.js';
 import {
   coversPackRange,
@@ -11,6 +11,9 @@ import {
   packRunNumber,
 } from './packs/pack-format.js';
 import { hasWholeSize } from './packs/pack-reader.js';
+
+/** The bounds of the usable ranges that a transfer remembers, which is enough for 30,000 packs. */
+const USABLE_CACHE_BOUNDS = 1_000_000;
 
 /** What decides how thoroughly a pack is examined before a new point reuses its data. */
 export interface ReuseRules {

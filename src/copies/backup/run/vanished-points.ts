@@ -6,8 +6,10 @@ import type { Backup, BackupRecord } from '../common/definitions.js';
 import type { PointReport } from '../common/results.js';
 import type { BackupContext } from '../common/backup-context.js';
 import type { BackupDestination } from '../destinations/destination.js';
-import { KNOWN_POINTS_MAX } from '../limits.js';
 import { ignoreUntilRetry } from '../../../base/expected-errors.js';
+
+/** The points whose times a backup remembers, in the same row. */
+const KNOWN_POINTS_MAX = 1000;
 
 /** Returns how many of the known points are not among these. Two points may have the same time. */
 export function countVanished({ knownPoints, lastState }: Backup, points: readonly PointReport[]): number {

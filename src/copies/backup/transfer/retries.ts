@@ -2,7 +2,11 @@
 import type { Clock } from '../../../base/async/clock.js';
 import type { OperatingError } from '../../../base/errors.js';
 import { backoffMs, pause } from '../../../base/tasks/backoff.js';
-import { OUTAGE_BACKOFF, OUTAGE_MS_MAX } from '../limits.js';
+
+/** How long a transfer retries an unreachable destination, which outlasts the restart of a router or a server. */
+const OUTAGE_MS_MAX = 600_000;
+/** The pauses between those attempts double from the first value to the second. */
+const OUTAGE_BACKOFF = { firstMs: 500, maxMs: 15_000 };
 
 export interface RetryOptions {
   readonly clock: Pick<Clock, 'sleep' | 'monotonicMs'>;

@@ -21,11 +21,13 @@ import {
   type NativeIo,
   type Status,
 } from '../../../base/native/native-io.js';
-import { DISK_STALL_CHECK_MS, DISK_STALL_MS } from '../limits.js';
+import { DISK_STALL_MS } from '../limits.js';
 import type { Capacity, Disk, DiskFile, DiskHealth, OpenMode } from './disk.js';
 import { nativeError } from './native-error.js';
 import { diskError } from './disk-error.js';
 
+/** How often running calls are checked for stalls. */
+const DISK_STALL_CHECK_MS = 1_000;
 /** The file in the disk's directory that is locked, and that holds the owner's pid. */
 export const LOCK_FILE = 'ostraka.lock';
 

@@ -8,9 +8,11 @@
  *   released
  */
 import { asOperatingError } from '../../../base/errors.js';
-import { RESERVE_FILE_BYTES_MAX } from '../limits.js';
+import { MiB } from '../../../base/limits.js';
 import type { Disk } from './disk.js';
 
+/** The largest size of a disk's reserve file, which holds a few log files. A small disk reserves 1/64 of its size. */
+const RESERVE_FILE_BYTES_MAX = 64 * MiB;
 /** The file's name in the disk's directory. It holds no data and may be deleted at any time. */
 export const RESERVE_FILE = 'ostraka.reserve';
 

@@ -5,8 +5,10 @@
 import { autoClose } from '../../../base/auto-close.js';
 import type { Uuid } from '../../../base/data/ids.js';
 import type { Disk } from '../device/disk.js';
-import { DISK_INSPECTIONS_MAX } from '../limits.js';
 import type { SuperblockDirectory } from './superblock-file.js';
+
+/** The number of directories that are inspected concurrently. Each uses threads while it is open. */
+const DISK_INSPECTIONS_MAX = 16;
 
 /** An open directory, which need not be a disk. */
 export interface OpenDirectory extends SuperblockDirectory {

@@ -7,10 +7,18 @@ import { Buffer } from 'node:buffer';
 import type { Random } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import { newUuid, type Uuid } from '../../../base/data/ids.js';
-import { STORE_INLINE_BYTES_MAX, STORE_PART_BYTES } from '../limits.js';
+import { MiB, KiB } from '../../../base/limits.js';
 import { catalogPartKey, listExtentRuns, type CatalogExtent, type CatalogFileEntry } from './catalog-format.js';
 import type { Catalog } from './catalog.js';
 import { ObjectFile, type Opening } from './object-file.js';
+
+/** A large file on a store is split into objects of this size, and its writer holds one of them in memory. */
+export const STORE_PART_BYTES = 4 * MiB;
+/**
+ * A piece of a superblock or lineage file up to this size is kept in the store's catalog, so that reading it needs no
+ * request.
+ */
+const STORE_INLINE_BYTES_MAX = 64 * KiB;
 
 /** Consecutive writes that are not an extent yet. */
 interface Draft {

@@ -8,7 +8,7 @@ import { LRUCache } from 'lru-cache';
 import { must } from '../../../base/assert.js';
 import { systemClock, type Clock } from '../../../base/async/clock.js';
 import { type OperatingError, refuse } from '../../../base/errors.js';
-import { RECORD_PREFIX_BYTES } from '../../../base/limits.js';
+import { RECORD_PREFIX_BYTES, MiB } from '../../../base/limits.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import type { DiskFile } from '../device/disk.js';
 import { checkNativeCode } from '../device/native-stripe.js';
@@ -23,7 +23,6 @@ import type {
   ShardRecord,
 } from '../device/stripe.js';
 import type { StripeStoreObserver, StripeGeometry, StripeIo } from '../device/stripe.js';
-import { CODING_SLICE_BYTES, KEPT_HEADERS_MAX } from '../limits.js';
 import { type RecordBuffer, RecordBuffers } from './record-buffers.js';
 import {
   fillHeader,
@@ -39,6 +38,11 @@ import {
 } from './record-io.js';
 import { SegmentFile } from './segment-file.js';
 import { StripeFetch } from './stripe-fetch.js';
+
+/** Coding and checksums yield to the event loop after this many bytes, which take about a millisecond. */
+const CODING_SLICE_BYTES = 1 * MiB;
+/** The headers of records on stores that are kept, at 4 KiB each, so that a read within a record is one request. */
+const KEPT_HEADERS_MAX = 1024;
 
 const zeroBlock = Buffer.alloc(HEADER_BYTES);
 

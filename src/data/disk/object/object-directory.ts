@@ -5,9 +5,9 @@
 import { posix } from 'node:path';
 import type { Clock, Random } from '../../../base/async/clock.js';
 import { newUuid } from '../../../base/data/ids.js';
+import { KiB } from '../../../base/limits.js';
 import type { Capacity, Disk, DiskFile, OpenMode } from '../device/disk.js';
 import type { OpenDirectory } from '../identity/disk-opener.js';
-import { STORE_FREE_BYTES, STORE_TRIAL_BYTES } from '../limits.js';
 import { CatalogFile } from './catalog-file.js';
 import {
   CATALOG_PREFIX,
@@ -23,6 +23,13 @@ import { SegmentObjects, SEGMENTS } from './segment-objects.js';
 import { ObjectDiskStore } from './store.js';
 import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
+/** The size of a store's trial write. It takes well under a second on a slow uplink. */
+const STORE_TRIAL_BYTES = 64 * KiB;
+/**
+ * The free space that a store without a nominal size reports. The sum over POOL_DISKS_MAX stores is far more than one
+ * pool holds.
+ */
+const STORE_FREE_BYTES = 2 ** 45;
 /** So many names in the root show that it holds other people's objects. A bucket may have millions. */
 const ROOT_NAMES_ENOUGH = 1000;
 

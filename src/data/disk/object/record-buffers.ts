@@ -2,8 +2,13 @@
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
 import { BufferPool } from '../../../base/data/buffers.js';
-import { POOLED_RECORD_BYTES_MIN, RECORD_POOL_BYTES_MAX, STORE_RECORD_BYTES_MAX } from '../limits.js';
+import { KiB, MiB } from '../../../base/limits.js';
+import { STORE_RECORD_BYTES_MAX } from '../limits.js';
 
+/** A smaller record for a store is left to the garbage collector. */
+const POOLED_RECORD_BYTES_MIN = 32 * KiB;
+/** The free buffers of one size that are kept for such records while they are in use. Four blobs of 2+1 fit. */
+const RECORD_POOL_BYTES_MAX = 50 * MiB;
 /** Each size is this much larger than the one before. Only the pages that are touched take memory. */
 const SIZE_FACTOR = 2;
 const SIZES = 6;

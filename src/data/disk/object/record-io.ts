@@ -5,13 +5,14 @@
 import { Buffer } from 'node:buffer';
 import type { LRUCache } from 'lru-cache';
 import { asOperatingError, OperatingError, type ErrnoName } from '../../../base/errors.js';
-import { FRAME_BYTES, RECORD_PREFIX_BYTES, SHARD_ALIGN_BYTES } from '../../../base/limits.js';
+import { FRAME_BYTES, RECORD_PREFIX_BYTES, SHARD_ALIGN_BYTES, KiB } from '../../../base/limits.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import { frameTable, type ShardRecord } from '../device/stripe.js';
-import { RECORD_GAP_BYTES_MAX } from '../limits.js';
 import type { RecordBuffer, RecordBuffers } from './record-buffers.js';
 import { SegmentFile } from './segment-file.js';
 
+/** A read of a record takes the header and the frames in one request if no more than this lies between them. */
+const RECORD_GAP_BYTES_MAX = 128 * KiB;
 /** A record's header takes one block. */
 export const HEADER_BYTES = SHARD_ALIGN_BYTES;
 const HEADER_CRC_OFFSET = HEADER_BYTES - 4;

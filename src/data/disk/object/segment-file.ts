@@ -8,11 +8,13 @@ import { assert } from '../../../base/assert.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
 import { ignoreCodes } from '../../../base/expected-errors.js';
 import { SHARD_ALIGN_BYTES } from '../../../base/limits.js';
-import { STORE_READS_MAX, STORE_RECORD_BYTES_MAX } from '../limits.js';
+import { STORE_RECORD_BYTES_MAX } from '../limits.js';
 import type { ObjectReadRange } from './object-client.js';
 import { ObjectFile, type Opening } from './object-file.js';
 import { segmentPieceKey, type SegmentPiece, type SegmentObjects } from './segment-objects.js';
 
+/** The requests that one read of a file or segment has in flight. */
+const STORE_READS_MAX = 16;
 /** An object that the store has lost reads as damaged bytes, so that a walk goes on to the other records (I16). */
 const LOST_BYTE = 0xff;
 const ignoreLost = ignoreCodes('EBADMSG');

@@ -4,11 +4,23 @@
  */
 import { LRUCache } from 'lru-cache';
 import type { ListedUsage } from '../device/disk.js';
-import { STORE_LISTING_MS, STORE_LISTINGS_MAX, STORE_RECORD_BYTES_MAX, STORE_RECOUNT_MS } from '../limits.js';
+import { STORE_RECORD_BYTES_MAX } from '../limits.js';
 import type { ListedPage } from './object-client.js';
 import type { ObjectDiskStore } from './store.js';
 import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
+/**
+ * A store's records are counted again after this time, because a repeated or late request makes the running total
+ * drift.
+ */
+const STORE_RECOUNT_MS = 86_400_000;
+/**
+ * The listings of segments that a store caches, at about a page each. Scrub, the search for stranded records and a
+ * probe each need one.
+ */
+const STORE_LISTINGS_MAX = 8;
+/** A cached listing is used for this long. Only a late request or another program can make it wrong. */
+const STORE_LISTING_MS = 10_000;
 /** The directory whose files are segments. It is the same as in storage/format/segment-format.ts. */
 export const SEGMENTS = 'segments';
 const OFFSET_DIGITS = 12;

@@ -9,9 +9,10 @@ import { noTraffic, type TrafficCounters } from '../../../base/data/traffic.js';
 import { asOperatingError, type ErrnoName, isErrno, OperatingError } from '../../../base/errors.js';
 import type { DiskHealth } from '../device/disk.js';
 import { type ListedPage, type StoreListOptions, type ObjectClient, type ObjectReadRange } from './object-client.js';
-import { STORE_SPACE_AGE_MS } from '../limits.js';
 import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
+/** A probe asks a store whether it takes writes if its last answer is this old. */
+export const STORE_SPACE_AGE_MS = 30_000;
 /** A store that has refused a write counts as full for this long, unless it takes one of that size. */
 const FULL_MS = 900_000;
 

@@ -3,13 +3,16 @@ import { Buffer } from 'node:buffer';
 import type { IncomingMessage } from 'node:http';
 import { systemClock } from '../../../base/async/clock.js';
 import { freeChunk } from '../../../base/data/free-chunk.js';
+import { KiB } from '../../../base/limits.js';
 import { checkCopied } from '../../../base/net/shared-reads.js';
 import { readXmlTree } from '../../../base/values/xml-reader.js';
 import type { ObjectReadRange } from '../object/object-client.js';
 import { StoreError } from './failures.js';
-import { DOCUMENT_BYTES_MAX } from './limits.js';
 import type { Attempt } from './requests.js';
 import { ignoreAsUnknown } from '../../../base/expected-errors.js';
+
+/** The longest XML answer. A page of a listing with the longest keys takes a third of it. */
+const DOCUMENT_BYTES_MAX = 4096 * KiB;
 
 export class AnswerElement {
   constructor(

@@ -8,8 +8,10 @@ import { SHARED_READS } from '../../../base/net/shared-reads.js';
 import type { StoreAddress } from './address.js';
 import type { BucketAccess } from './bucket-http.js';
 import type { StoreCredentials } from './credentials.js';
-import { HOST_IDLE_CONNECTION_MS } from './limits.js';
 import { ignoreInCleanup } from '../../../base/expected-errors.js';
+
+/** An idle connection to the store of a cluster's host is kept for this long. That server waits two minutes. */
+const HOST_IDLE_CONNECTION_MS = 90_000;
 
 interface GivenAccess {
   readonly address: string;

@@ -14,11 +14,14 @@ import { sha256, signHeaders, signingKey } from '../../../base/net/signing.js';
 import { type AnswerElement, readXmlAnswer } from './answers.js';
 import type { StoreCredentials } from './credentials.js';
 import { describeStoreRefusal, type StoreError } from './failures.js';
-import { CLOCK_SKEW_SECONDS, LOCAL_RETRY_MS } from './limits.js';
 import type { Attempt } from './requests.js';
 import { UploadBody } from './upload-body.js';
 import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
+/** Requests are signed with the store's time once a refusal shows that it differs by this much. */
+const CLOCK_SKEW_SECONDS = 240;
+/** A host uses the network to its own store for this long after the store's Unix socket has failed. */
+const LOCAL_RETRY_MS = 10_000;
 /** Stands for the Unix socket of the host's own store, which needs neither TLS nor a proxy. */
 const LOCAL_SOCKET_URL = new URL('http://localhost');
 

@@ -7,7 +7,10 @@ import { fromIni } from '@aws-sdk/credential-provider-ini';
 import type { Clock } from '../../../base/async/clock.js';
 import { OperatingError } from '../../../base/errors.js';
 import { createSdkAgents } from '../../../base/net/agents.js';
-import { CREDENTIALS_MARGIN_MS, CREDENTIALS_REQUEST_MS, CREDENTIALS_REREAD_MS } from './limits.js';
+import { CREDENTIALS_MARGIN_MS, CREDENTIALS_REREAD_MS } from './limits.js';
+
+/** The time for one request to a service that issues credentials. */
+const CREDENTIALS_REQUEST_MS = 30_000;
 
 type Credentials = Awaited<ReturnType<ReturnType<typeof fromIni>>>;
 

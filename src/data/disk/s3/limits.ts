@@ -57,37 +57,14 @@ export const LOST_ATTEMPTS_MAX = 3;
 /** The attempts after internal errors of the store. Only throttling is retried for as long as the time allows. */
 export const FAILED_ATTEMPTS_MAX = 5;
 
-/** A body is sent in pieces of this size, each of which counts as progress. */
-export const SEND_PIECE_BYTES = 512 * KiB;
-/**
- * The size of the pieces in which a body is sent under a bandwidth limit, so that the pauses stay far below the
- * time-out.
- */
-export const PACED_PIECE_BYTES = 64 * KiB;
 /**
  * A larger body waits for "100 Continue". A server that refuses it unread resets the connection, and its answer would
  * be lost.
  */
 export const CONTINUE_BYTES_MIN = 256 * KiB;
-/** The body is sent anyway after this time, because some proxies ignore the expectation. */
-export const CONTINUE_WAIT_MS = 1000;
-/** A header that the store has refused is tried again after this time. */
-export const REFUSED_HEADER_MS = 600_000;
-/** The settings of a bucket are read at most this often. Each time takes up to three requests. */
-export const BUCKET_SETTINGS_AGE_MS = 60_000;
 /** S3's limit for one DeleteObjects request, and for one page of a listing. */
 export const KEYS_PER_REQUEST_MAX = 1000;
 /** The credentials file is read again this often, so that keys can be rotated while the pool runs. */
 export const CREDENTIALS_REREAD_MS = 10_000;
 /** The SDK asks for new credentials this long before the old ones expire, and so does a migration. */
 export const CREDENTIALS_MARGIN_MS = 300_000;
-/** The time for one request to a service that issues credentials. */
-export const CREDENTIALS_REQUEST_MS = 30_000;
-/** The longest XML answer. A page of a listing with the longest keys takes a third of it. */
-export const DOCUMENT_BYTES_MAX = 4096 * KiB;
-/** Requests are signed with the store's time once a refusal shows that it differs by this much. */
-export const CLOCK_SKEW_SECONDS = 240;
-/** An idle connection to the store of a cluster's host is kept for this long. That server waits two minutes. */
-export const HOST_IDLE_CONNECTION_MS = 90_000;
-/** A host uses the network to its own store for this long after the store's Unix socket has failed. */
-export const LOCAL_RETRY_MS = 10_000;

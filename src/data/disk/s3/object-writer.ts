@@ -14,10 +14,13 @@ import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import { sha256 } from '../../../base/net/signing.js';
 import type { BucketHttp } from './bucket-http.js';
 import { isTransient, errorHttpStatus } from './failures.js';
-import { CONTINUE_BYTES_MIN, REFUSED_HEADER_MS } from './limits.js';
+import { CONTINUE_BYTES_MIN } from './limits.js';
 import type { Attempt, Requests } from './requests.js';
 import { UploadBody } from './upload-body.js';
 import type { WriteOptions } from './versioned-client.js';
+
+/** A header that the store has refused is tried again after this time. */
+const REFUSED_HEADER_MS = 600_000;
 
 /** Without `crc32`, a large body has a Content-MD5. A small one always has a signed SHA-256. */
 type Header = 'expect' | 'crc32' | 'condition';

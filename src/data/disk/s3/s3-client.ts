@@ -15,13 +15,15 @@ import { BucketHttp, type BucketHttpCall, withDocument } from './bucket-http.js'
 import { type StorePrefix, harmfulSetting } from './bucket-settings.js';
 import type { StoreCredentials } from './credentials.js';
 import { errorHttpStatus } from './failures.js';
-import { BUCKET_SETTINGS_AGE_MS, FAILED_ATTEMPTS_MAX, KEYS_PER_REQUEST_MAX, SMALL_CONNECTIONS_MAX } from './limits.js';
+import { FAILED_ATTEMPTS_MAX, KEYS_PER_REQUEST_MAX, SMALL_CONNECTIONS_MAX } from './limits.js';
 import { listedObject, withRestoreStatus } from './listed.js';
 import { ObjectVersions } from './object-versions.js';
 import { ObjectWriter } from './object-writer.js';
 import { plainAttempt, Requests, type Attempt } from './requests.js';
 import type { Risk, VersionedClient, StoreVersions, WriteOptions } from './versioned-client.js';
 
+/** The settings of a bucket are read at most this often. Each time takes up to three requests. */
+const BUCKET_SETTINGS_AGE_MS = 60_000;
 /** No object of a disk begins with this, so listing it costs the store little. */
 const NO_KEY = 'ostraka.none';
 

@@ -3,10 +3,20 @@ import type { ClientRequest } from 'node:http';
 import type { Clock } from '../../../base/async/clock.js';
 import { unacknowledgedBytes } from '../../../base/async/send-queues.js';
 import { totalLength } from '../../../base/data/bytes.js';
-import { CONTINUE_WAIT_MS, PACED_PIECE_BYTES, SEND_PIECE_BYTES } from './limits.js';
+import { KiB } from '../../../base/limits.js';
 import type { Attempt } from './requests.js';
 import type { WriteOptions } from './versioned-client.js';
 import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
+
+/** A body is sent in pieces of this size, each of which counts as progress. */
+const SEND_PIECE_BYTES = 512 * KiB;
+/**
+ * The size of the pieces in which a body is sent under a bandwidth limit, so that the pauses stay far below the
+ * time-out.
+ */
+const PACED_PIECE_BYTES = 64 * KiB;
+/** The body is sent anyway after this time, because some proxies ignore the expectation. */
+const CONTINUE_WAIT_MS = 1000;
 
 /** Resolves with whether the body of a request that expects "100 Continue" should be sent. */
 export function awaitContinue(request: ClientRequest, clock: Clock, invited: () => void): Promise<boolean> {

@@ -6,8 +6,14 @@ import { constants } from 'node:os';
 import { when, type Awaitable } from '../../../base/async/awaitable.js';
 import type { BlobId } from '../../../base/data/ids.js';
 import { OperatingError } from '../../../base/errors.js';
+import { KiB } from '../../../base/limits.js';
 import { nativeIo } from '../../../base/native/native-io.js';
-import { CODEC_INLINE_BYTES_MAX } from '../limits.js';
+
+/**
+ * Up to this much is encrypted or decoded on the event loop, which takes less time than handing it to a thread and
+ * back.
+ */
+const CODEC_INLINE_BYTES_MAX = 64 * KiB;
 
 /** Consecutive chunks of one blob. */
 export interface Chunks {

@@ -6,15 +6,10 @@ import type { Random } from '../../../base/async/clock.js';
 import type { BlobId } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
 import { allSettled } from '../../../base/errors.js';
-import { SHARD_ALIGN_BYTES } from '../../../base/limits.js';
+import { SHARD_ALIGN_BYTES, KiB, MiB } from '../../../base/limits.js';
 import type { BlobProfile } from '../api/storage.js';
 import { bytesPerShard } from '../format/record.js';
-import {
-  COMPRESS_SLICE_BYTES,
-  COMPRESSED_CHUNK_BYTES,
-  ENCODING_OVERHEAD_BYTES_MAX,
-  ENCRYPTED_CHUNK_BYTES,
-} from '../limits.js';
+import { ENCODING_OVERHEAD_BYTES_MAX } from '../limits.js';
 import type { ChunkCodec } from './chunk-codec.js';
 import {
   COMPRESSED,
@@ -29,6 +24,18 @@ import {
 import type { StoredBuffers } from './stored-buffers.js';
 import { encodeBlobTrailer } from './trailer.js';
 
+/**
+ * The chunks of a compressed blob. Larger ones would compress a few percent better, but each small read decompresses a
+ * whole chunk.
+ */
+const COMPRESSED_CHUNK_BYTES = 32 * KiB;
+/**
+ * The chunks of a blob that is only encrypted. Their tags take 0.2 % of the space, and half of all chunks lie within
+ * one frame.
+ */
+const ENCRYPTED_CHUNK_BYTES = 8 * KiB;
+/** A blob is compressed in slices of this size, so that several threads share the work. */
+const COMPRESS_SLICE_BYTES = 1 * MiB;
 /**
  * A blob is stored compressed only if that saves this share of it. Less would not pay for the table and the larger
  * chunks.

@@ -1,5 +1,10 @@
 /** Chooses the shards to leave out when bytes with valid checksums turn out to be wrong. */
-import { SHARD_SEARCH_TRIES_MAX } from '../limits.js';
+
+/**
+ * The sets of shards that are tried for a chunk that fails to decode. This covers every set up to a 6+3 code, and any
+ * pair up to 22 shards.
+ */
+const SHARD_SEARCH_TRIES_MAX = 256;
 
 function* subsets(items: readonly number[], size: number): Generator<number[], void> {
   if (size === 0) {

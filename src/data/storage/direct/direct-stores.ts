@@ -24,14 +24,16 @@ import { StoredBuffers } from '../codec/stored-buffers.js';
 import { shardLocation } from '../disks/pool.js';
 import { stripeGeometry, bytesPerRecord, recordSeeds, shardRecord } from '../format/record.js';
 import { encodeSegmentHeader, SEGMENT_HEADER_BYTES, segmentPath } from '../format/segment-format.js';
-import {
-  DIRECT_AVOID_MS,
-  DIRECT_STORES_MAX,
-  ENCODING_OVERHEAD_BYTES_MAX,
-  STORE_TIMEOUT_FACTOR,
-  STORE_TIMEOUT_MS_MIN,
-} from '../limits.js';
+import { ENCODING_OVERHEAD_BYTES_MAX, STORE_TIMEOUT_FACTOR, STORE_TIMEOUT_MS_MIN } from '../limits.js';
 import { ignoreInCleanup, ignoreOptionalStep } from '../../../base/expected-errors.js';
+
+/**
+ * A transfer worker leaves a store to the leaders for this long after a failure. Finding that it is still silent takes
+ * 9 s.
+ */
+export const DIRECT_AVOID_MS = 30_000;
+/** The most stores to which a transfer worker keeps a client. Each partition has its own addresses. */
+const DIRECT_STORES_MAX = 2048;
 
 export interface DirectStoresOptions {
   readonly connect: (address: string, timeoutMs: number) => Promise<ObjectClient>;

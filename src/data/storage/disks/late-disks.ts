@@ -22,15 +22,20 @@ import type { DiskNumber } from '../../../base/data/ids.js';
 import { STORES_IN_FLIGHT_MAX } from '../../../base/limits.js';
 import type { Disk } from '../../disk/device/disk.js';
 import { UsualDuration } from '../../../base/async/usual-duration.js';
-import {
-  LATE_LEAK,
-  LATE_TICK_MS,
-  STORE_TIMEOUT_FACTOR,
-  STORE_TIMEOUT_MS_MIN,
-  SYNC_TIMEOUT_FACTOR,
-  SYNC_TIMEOUT_MS_MIN,
-  WRITE_TIMEOUT_MS_MIN,
-} from '../limits.js';
+import { STORE_TIMEOUT_FACTOR, STORE_TIMEOUT_MS_MIN, SYNC_TIMEOUT_FACTOR, SYNC_TIMEOUT_MS_MIN } from '../limits.js';
+
+/**
+ * The shortest wait before a write counts as late. It is longer than for reads, because cache flushes delay writes now
+ * and then.
+ */
+const WRITE_TIMEOUT_MS_MIN = 250;
+/** The interval at which an operation that waits for several disks checks which of them are late. */
+const LATE_TICK_MS = 50;
+/**
+ * The fraction of the time for which a disk may delay the pool indefinitely, so that an occasionally busy disk stays
+ * online.
+ */
+const LATE_LEAK = 0.1;
 
 /** A disk with a request in flight. */
 export interface AskedDisk {

@@ -10,7 +10,7 @@ import type { OperatingError } from '../../../base/errors.js';
 import { asOperatingError, type ErrnoName } from '../../../base/errors.js';
 import { NO_DISK, makeSegmentId, type DiskNumber, type Uuid, type SegmentId } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
-import { UNFREED_SEGMENTS_MAX } from '../../../base/limits.js';
+import { UNFREED_SEGMENTS_MAX, GiB } from '../../../base/limits.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
 import { takesWrites, type DiskSet, type SetMember } from '../../disk/disk-set.js';
 import type { PoolMember } from '../../disk/identity/membership.js';
@@ -28,8 +28,25 @@ import { SlowDisks } from './slow-disks.js';
 import { DiskSpace } from './space.js';
 import type { ClassLayout, DamageReport, StoredBlob } from '../api/storage.js';
 import type { ChunkCodec } from '../codec/chunk-codec.js';
-import { BAD_SECTORS_MAX, BAD_SECTORS_MS, LATE_BUDGET_MS, LATE_SPARE_BUDGET_MS, SEGMENT_BYTES_MAX } from '../limits.js';
 import { diskError } from '../../disk/device/disk-error.js';
+
+/**
+ * A segment is closed once it exceeds this size, which bounds the scan of one file. It grows after 128 TiB in one epoch
+ * (segment.ts).
+ */
+const SEGMENT_BYTES_MAX = 1 * GiB;
+/**
+ * A disk is taken offline after the pool has waited this long for it alone. A sleeping disk can spin up in this time.
+ */
+const LATE_BUDGET_MS = 10_000;
+/** Replaces LATE_BUDGET_MS if the other disks can hold all shards of a blob, so that new data loses no redundancy. */
+const LATE_SPARE_BUDGET_MS = 2_000;
+/**
+ * The number of reads failing with EIO within BAD_SECTORS_MS that takes a disk offline. Fewer are bad sectors, which
+ * healthy disks also have.
+ */
+const BAD_SECTORS_MAX = 8;
+const BAD_SECTORS_MS = 10_000;
 
 export interface StorageOptions {
   readonly poolId: Uuid;

@@ -16,8 +16,16 @@ import type { DiskNumber } from '../../../base/data/ids.js';
 import { TRIAL_MS } from '../../../base/limits.js';
 import type { Hedging } from '../../disk/device/stripe.js';
 import { UsualDuration } from '../../../base/async/usual-duration.js';
-import { READ_HEDGE_ALWAYS_MS, READ_HEDGE_MS_MIN, SLOW_PROBE_INTERVAL_MS } from '../limits.js';
 
+/** The shortest wait before a read is hedged. It is longer than a disk seek, and too short for a user to notice. */
+export const READ_HEDGE_MS_MIN = 30;
+/**
+ * A read that has waited this long is hedged even if too many others were. Its disk may hang, and would be waited for
+ * until it is offline.
+ */
+export const READ_HEDGE_ALWAYS_MS = 2_000;
+/** The interval at which a suspect disk is probed. */
+const SLOW_PROBE_INTERVAL_MS = 2_000;
 /** The fraction of all reads that may be hedged. Bursts of up to HEDGES_IN_ROW_MAX are allowed. */
 const HEDGE_SHARE = 0.1;
 const HEDGES_IN_ROW_MAX = 16;

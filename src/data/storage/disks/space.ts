@@ -13,17 +13,17 @@ import type { DiskSet, SetMember } from '../../disk/disk-set.js';
 import { type SizedDisk, usableBytes } from './capacity.js';
 import { shardsThatFit, zoneLimit, type ShardTarget, type Zoned } from './placement.js';
 import type { ClassLayout, PoolCapacity } from '../api/storage.js';
-import {
-  CAPACITY_TIMEOUT_MS,
-  MAPPING_RESERVE_LEFT,
-  OVERWRITE_RESERVE_LEFT,
-  PROMISED_RESERVE_LEFT,
-  REPACK_RESERVE_LEFT,
-  reserveBytes,
-  SEGMENT_RESERVE_SHARE,
-} from '../limits.js';
+import { CAPACITY_TIMEOUT_MS, REPACK_RESERVE_LEFT, reserveBytes, SEGMENT_RESERVE_SHARE } from '../limits.js';
 import type { DiskSegments } from '../segments/disk-segments.js';
 
+/**
+ * The fractions of the reserve that an overwrite leaves, and that a page of a mapping leaves. Both keep clear of the
+ * half that the index needs for deletions.
+ */
+const OVERWRITE_RESERVE_LEFT = 0.8125;
+const MAPPING_RESERVE_LEFT = 0.625;
+/** The fraction that a write into preallocated space leaves, whose room the index may have taken since. */
+const PROMISED_RESERVE_LEFT = 0.375;
 /** How many times a disk is queried for its first figures. A query can fail for lack of memory. */
 const FIRST_TRIES_MAX = 3;
 

@@ -17,14 +17,22 @@ import {
   type SegmentId,
   type Uuid,
 } from '../../../base/data/ids.js';
-import { BLOB_SHARDS_MAX, FRAME_BYTES, RECORD_PREFIX_BYTES, SHARD_ALIGN_BYTES } from '../../../base/limits.js';
+import {
+  BLOB_SHARDS_MAX,
+  FRAME_BYTES,
+  RECORD_PREFIX_BYTES,
+  SHARD_ALIGN_BYTES,
+  BLOB_BYTES_MAX,
+} from '../../../base/limits.js';
 import type { Location } from '../../../base/data/location.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import type { DiskFile } from '../../disk/device/disk.js';
 import { frameTable, SCAN_FIELDS, type ShardRecord, type StripeGeometry } from '../../disk/device/stripe.js';
 import type { FoundRecord } from '../api/storage.js';
-import { RECORD_FRAMES_MAX, RECORD_HEADER_BYTES } from '../limits.js';
+import { RECORD_HEADER_BYTES, ENCODING_OVERHEAD_BYTES_MAX } from '../limits.js';
 
+/** The frames of one record. With a 1+m code, a record holds the largest blob and what encryption adds to it. */
+export const RECORD_FRAMES_MAX = (BLOB_BYTES_MAX + ENCODING_OVERHEAD_BYTES_MAX) / FRAME_BYTES;
 export const RECORD_MAGIC = Buffer.from('OSTKSHRD', 'latin1');
 const VERSION = 1;
 /** Where the header's own CRC is. */

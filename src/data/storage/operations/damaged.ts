@@ -10,14 +10,24 @@ import type { Clock } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import { asOperatingError } from '../../../base/errors.js';
 import { segmentEpoch } from '../../../base/data/ids.js';
-import { SHARD_ALIGN_BYTES } from '../../../base/limits.js';
+import { SHARD_ALIGN_BYTES, MiB } from '../../../base/limits.js';
 import type { Disk, DiskFile } from '../../disk/device/disk.js';
 import { isStoreAddress } from '../../disk/identity/disk-opener.js';
 import { isFull, type StorageState } from '../disks/pool.js';
 import { SEGMENT_COUNTERS } from '../format/segment-format.js';
 import type { FoundRecord } from '../api/storage.js';
-import { DAMAGED_BYTES_MAX, DAMAGED_DISK_SHARE, DAMAGED_RECORDS_MAX, SCAN_READ_BYTES_MAX } from '../limits.js';
+import { SCAN_READ_BYTES_MAX } from '../limits.js';
 
+/**
+ * Bounds, with DAMAGED_BYTES_MAX, the corrupt records that each disk keeps. This is more than an operator would
+ * inspect.
+ */
+const DAMAGED_RECORDS_MAX = 256;
+const DAMAGED_BYTES_MAX = 64 * MiB;
+/**
+ * The largest share of a disk that the kept corrupt records take, so that they do not use up a small disk's reserve.
+ */
+const DAMAGED_DISK_SHARE = 1 / 64;
 export const DAMAGED_DIRECTORY = 'damaged';
 
 type Place = Pick<FoundRecord, 'disk' | 'segment' | 'offset' | 'bytes'>;

@@ -25,8 +25,11 @@ import type { StoredBuffers } from '../codec/stored-buffers.js';
 import { decodeTrailer, TRAILER_BYTES_MAX } from '../codec/trailer.js';
 import { shardLocation, presentShards, type StorageState } from '../disks/pool.js';
 import { stripeGeometry } from '../format/record.js';
-import { DECODED_BLOBS_MAX, DECODING_BYTES_MAX } from '../limits.js';
+import { DECODING_BYTES_MAX } from '../limits.js';
 import type { ShardReader } from './reader.js';
+
+/** The blobs whose key and chunk offsets are cached, at 1 to 3 KiB each. A miss costs about a tenth of a small read. */
+const DECODED_BLOBS_MAX = 2048;
 
 /** What the reads of one blob share. */
 interface Opened {

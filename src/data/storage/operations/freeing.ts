@@ -23,7 +23,18 @@ import { listSegments, readSegmentHeader } from './segment-list.js';
 import type { Segment } from '../segments/segment.js';
 import type { DiskSegments } from '../segments/disk-segments.js';
 import type { FoundRecord, SegmentUse, SegmentFilter } from '../api/storage.js';
-import { DISCARDED_RECORDS_MAX, RECORD_HEADER_BYTES, SYNCED_FREES_MAX } from '../limits.js';
+import { RECORD_HEADER_BYTES } from '../limits.js';
+
+/**
+ * The number of discarded records that are remembered for a retry after a disk refused to free them. The next start
+ * finds any others.
+ */
+const DISCARDED_RECORDS_MAX = 1024;
+/**
+ * A clean stop syncs so many of the segments in which a disk has freed records, the latest ones. The journal of the
+ * file system commits the earlier holes with them.
+ */
+const SYNCED_FREES_MAX = 32;
 
 /** What a scan learned of a segment of an earlier epoch. Bounded by the number of segment files. */
 interface Sealed {

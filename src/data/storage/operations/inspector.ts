@@ -10,7 +10,7 @@
 import { DecodeError } from '../../../base/data/bytes.js';
 import { allSettled, asOperatingError, crashOnBug, OperatingError, type ErrnoName } from '../../../base/errors.js';
 import { NO_DISK, type DiskNumber, type SegmentId } from '../../../base/data/ids.js';
-import { RECORD_PREFIX_BYTES } from '../../../base/limits.js';
+import { RECORD_PREFIX_BYTES, MiB } from '../../../base/limits.js';
 import type { Location } from '../../../base/data/location.js';
 import type { Disk, DiskFile } from '../../disk/device/disk.js';
 import type { ScannedRange } from '../../disk/device/stripe.js';
@@ -40,15 +40,22 @@ import type {
   ShardDamage,
   InspectionDepth,
 } from '../api/storage.js';
-import {
-  RECORD_HEADER_BYTES,
-  SCAN_LARGE_BYTES,
-  SCAN_RANGE_BYTES,
-  SCAN_SMALL_IN_ROW,
-  SCAN_VERIFIES_IN_FLIGHT_MAX,
-} from '../limits.js';
+import { RECORD_HEADER_BYTES } from '../limits.js';
 import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 
+/**
+ * A scan verifies small records in ranges of this size, one range ahead of its caller. Scrub paces itself in such
+ * steps.
+ */
+const SCAN_RANGE_BYTES = 2 * MiB;
+/** A record of this size is verified by itself. */
+const SCAN_LARGE_BYTES = SCAN_RANGE_BYTES / 4;
+/**
+ * A scan returns to ranges after this many smaller records in a row. Single packs lie between large records everywhere.
+ */
+const SCAN_SMALL_IN_ROW = 4;
+/** The number of large records that a scan verifies at once: enough to keep the disk's queue from running empty. */
+const SCAN_VERIFIES_IN_FLIGHT_MAX = 4;
 /**
  * After this many failed reads without a good record in between (about 40 MiB), the disk itself is considered faulty.
  */

@@ -5,7 +5,12 @@
 import type { BlobId } from '../../../base/data/ids.js';
 import type { Location, ShardPlace } from '../../../base/data/location.js';
 import { MISSING, samePlace } from '../format/location-codec.js';
-import { MOVED_BLOBS_MAX } from '../limits.js';
+
+/**
+ * Blobs whose moves after failed syncs are remembered. UNSYNCED_BYTES_MAX of the smallest coded blobs is a quarter of
+ * this.
+ */
+const MOVED_BLOBS_MAX = 16_384;
 
 interface Move {
   readonly shard: number;

@@ -4,8 +4,11 @@
  */
 import { segmentEpoch, type DiskNumber } from '../../../base/data/ids.js';
 import type { FoundRecord } from '../api/storage.js';
-import { POSTPONED_FREES_MAX } from '../limits.js';
 
+/**
+ * The records that are remembered until they can be freed: terabytes, in 80 MiB. The next start finds any others.
+ */
+const POSTPONED_FREES_MAX = 2 ** 21;
 /** Each record takes this many numbers in a row, which is a fraction of the memory of an object. */
 const FIELDS = 5;
 

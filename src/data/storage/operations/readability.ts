@@ -15,9 +15,17 @@ import type { ByteRange } from '../api/storage.js';
 import { EncodedBlobLayout, Undecodable } from '../codec/layout.js';
 import { shardLocation, type StorageState } from '../disks/pool.js';
 import { stripeGeometry } from '../format/record.js';
-import { READABILITY_RANGES_MAX, READABILITY_VERDICTS_MAX, READABLE_MS } from '../limits.js';
 import type { Decoder } from './decoder.js';
 import type { ShardReader } from './reader.js';
+
+/**
+ * The badly damaged blobs of which storage remembers whether they can be read. One that it has forgotten is read again.
+ */
+const READABILITY_VERDICTS_MAX = 16_384;
+/** The ranges of one such blob that are remembered. A pack of typical small files has this many. */
+const READABILITY_RANGES_MAX = 256;
+/** How long a badly damaged blob counts as readable after a read. Its disks may be failing. */
+export const READABLE_MS = 600_000;
 
 /** What is known of one blob. */
 interface Verdicts {

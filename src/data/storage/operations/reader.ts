@@ -25,8 +25,10 @@ import { Prefetcher } from './prefetcher.js';
 import type { DiskProbe, TimedFetch } from '../disks/slow-disks.js';
 import { aloneGeometry, stripeGeometry, recordSeeds, shardRecord } from '../format/record.js';
 import type { ParityVerdict } from '../api/storage.js';
-import { DAMAGE_REPORTS_MAX } from '../limits.js';
 import { disagreement, mayBeWrong, UnverifiedParity } from './unverified-parity.js';
+
+/** The number of damaged shards that are remembered so as not to report them again. A repeated report does no harm. */
+const DAMAGE_REPORTS_MAX = 16_384;
 
 interface Opened {
   readonly shard: number;

@@ -27,8 +27,11 @@ import { stripeGeometry } from '../format/record.js';
 import type { LiveBlob } from '../segments/segment.js';
 import type { SuspectShard } from '../segments/disk-segments.js';
 import type { StoredBlob } from '../api/storage.js';
-import { MOVES_IN_FLIGHT_MAX, SYNC_TIMEOUT_FACTOR, SYNC_TIMEOUT_MS_MIN } from '../limits.js';
+import { SYNC_TIMEOUT_FACTOR, SYNC_TIMEOUT_MS_MIN } from '../limits.js';
 import type { Fill, Writer } from './writer.js';
+
+/** The number of blobs that are rewritten at once after a failed sync. Each has its content in memory. */
+const MOVES_IN_FLIGHT_MAX = 2;
 
 interface UnreportedMove {
   readonly old: Location;

@@ -24,7 +24,15 @@ import { bytesPerRecord, shardRecord } from '../format/record.js';
 import type { LiveBlob } from '../segments/segment.js';
 import type { RecordSlot } from '../segments/disk-segments.js';
 import { tooFewDisks } from '../disks/space.js';
-import { COMPACT_RESERVE_LEFT, REPACK_RESERVE_LEFT, UNSYNCED_DIRECT_WEIGHT } from '../limits.js';
+import { REPACK_RESERVE_LEFT } from '../limits.js';
+
+/**
+ * The share of its size with which a record counts toward that bound if it was written past the page cache. Its device
+ * has it already, so it adds little to the time of a sync, whereas each forced sync stops a stream for 100 ms.
+ */
+const UNSYNCED_DIRECT_WEIGHT = 1 / 8;
+/** The fraction of the reserve that compaction leaves there. An index backup may have taken an eighth. */
+const COMPACT_RESERVE_LEFT = 0.125;
 
 /**
  * Why shards are written:

@@ -4,8 +4,9 @@
  */
 import { OperatingError } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
-import { OPEN_SEGMENTS_MAX } from '../limits.js';
 
+/** Segment files kept open for reading on each disk. */
+const OPEN_SEGMENTS_MAX = 64;
 /** Node and its worker threads, the FUSE connection, the working replica, and a few control connections. */
 const PROCESS_DESCRIPTORS = 48;
 /** A disk's directory, its lock, its superblock and its current segment, and one more while a call runs. */

@@ -22,8 +22,13 @@ import {
   segmentPath,
   type SegmentHeader,
 } from '../format/segment-format.js';
-import { SEGMENT_PREALLOCATE_BYTES } from '../limits.js';
 import { ignoreInCleanup } from '../../../base/expected-errors.js';
+
+/**
+ * The largest step in which a segment is preallocated, so that appends change no allocation metadata. A step is at most
+ * 1/64 of the disk.
+ */
+const SEGMENT_PREALLOCATE_BYTES = 64 * MiB;
 
 /** A blob that has unsynced shards. Its location is updated when they are moved. */
 export interface LiveBlob {

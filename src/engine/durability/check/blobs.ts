@@ -7,6 +7,7 @@ import { partitionPoint } from '../../../base/data/sorted.js';
 import { tryDecode } from '../../../base/data/bytes.js';
 import { NO_DISK, type BlobId, isBorrowed } from '../../../base/data/ids.js';
 import { type Location, blobContentBytes } from '../../../base/data/location.js';
+import { KiB } from '../../../base/limits.js';
 import { plural } from '../../../base/plural.js';
 import {
   decodeEndangered,
@@ -33,7 +34,6 @@ import {
   writeBackKey,
 } from '../../../metadata/index/schema/tables.js';
 import { samePlace, blobEpoch } from '../../../data/storage/format/location-codec.js';
-import { CHECK_BLOBS_MAX } from '../limits.js';
 import type { FindingCollector } from './finding.js';
 import { dropRow } from './repairs.js';
 import {
@@ -53,6 +53,8 @@ import {
 } from '../../../metadata/index/schema/pool-rows.js';
 import type { Transaction } from '../../../metadata/index/api/index-store.js';
 
+/** The blobs whose references check counts in one pass over all extents. Each takes twenty bytes of memory. */
+const CHECK_BLOBS_MAX = 128 * KiB;
 /** The check yields to other work after this many single-row lookups. */
 const BLOBS_BETWEEN_PAUSES = 128;
 

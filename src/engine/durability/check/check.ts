@@ -14,7 +14,7 @@ import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import { TABLES } from '../../../metadata/index/schema/tables.js';
 import { exemptFromLocks } from '../../namespace/transactions/lock-changes.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
-import { CHECK_FINDINGS_MAX, CHECK_ROUNDS_MAX } from '../limits.js';
+import { CHECK_FINDINGS_MAX } from '../limits.js';
 import { checkBlobs } from './blobs.js';
 import { checkContents } from './contents.js';
 import { checkCounters, checkEncoding, type Census } from './encoding.js';
@@ -34,6 +34,12 @@ import { checkSnapshots } from './snapshots.js';
 import { checkBorrowedData, checkLoans } from './loans.js';
 import type { PoolLoans } from '../../partitioning/loans/pool-loans.js';
 import { usedKey } from '../../../metadata/index/schema/blob-rows.js';
+
+/**
+ * After this many rounds, a repair continues only while the number of findings falls. A repair that causes new findings
+ * needs two or three.
+ */
+const CHECK_ROUNDS_MAX = 16;
 
 export interface PoolCheckOptions {
   readonly index: IndexStore;

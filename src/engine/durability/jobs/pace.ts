@@ -8,16 +8,23 @@
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { OperatingError } from '../../../base/errors.js';
-import {
-  PACE_HEAVY_LOAD,
-  PACE_IDLE_MS,
-  PACE_LIGHT_LOAD,
-  PACE_SHARE,
-  PACE_SLEEP_MS,
-  PACE_SLEEP_MS_MIN,
-} from '../limits.js';
+import { PACE_SHARE, PACE_SLEEP_MS } from '../limits.js';
 import type { JobContext, JobOptions } from './job.js';
 import { PRIORITIES } from './priority.js';
+
+/**
+ * A pool counts as in use for this long after its last request. This is longer than the pauses in one program's work.
+ */
+const PACE_IDLE_MS = 200;
+/** Shorter pauses are added up, because a timer would stretch each to a millisecond or more. */
+const PACE_SLEEP_MS_MIN = 2;
+/**
+ * Up to this load, a job runs at full speed. A player or a light reader stays near it, although its requests wait
+ * behind the job.
+ */
+const PACE_LIGHT_LOAD = 0.3;
+/** From this load on, the users want all that the pool can do, and a job takes only its least share of the time. */
+const PACE_HEAVY_LOAD = 0.8;
 
 /** The pool's foreground activity. */
 export interface ForegroundActivity {

@@ -8,9 +8,10 @@
 import { asOperatingError, isErrno, OperatingError } from '../../../base/errors.js';
 import { DAY_SECONDS, MiB } from '../../../base/limits.js';
 import type { Disk, DiskFile } from '../../../data/disk/device/disk.js';
-import { BACKUP_READ_BYTES } from '../limits.js';
 import { ignoreInCleanup, ignoreUntilRetry } from '../../../base/expected-errors.js';
 
+/** The size of one read of an index backup. */
+const BACKUP_READ_BYTES = 1 * MiB;
 export const BACKUP_DIRECTORY = 'snapshots';
 const NAME = /^INDEX-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z-(\d{1,16})\.ostraka$/;
 const UNFINISHED = '.new';

@@ -7,6 +7,7 @@
 import type { Clock } from '../../../base/async/clock.js';
 import { NO_DISK, type BlobId } from '../../../base/data/ids.js';
 import type { Location, ShardPlace } from '../../../base/data/location.js';
+import { KiB } from '../../../base/limits.js';
 import type { DiskSet } from '../../../data/disk/disk-set.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import { decodeLocationRow, encodeEndangered, encodeLocationRow } from '../../../metadata/index/schema/blob-rows.js';
@@ -21,8 +22,10 @@ import {
 } from '../../../data/storage/format/location-codec.js';
 import { isRecordOfBlob } from '../../../data/storage/format/record.js';
 import type { ScannedShard, Storage } from '../../../data/storage/api/storage.js';
-import { LOST_BLOBS_MAX } from '../../namespace/limits.js';
 import { blobs } from '../survey/rows.js';
+
+/** The most lost blobs whose files are named. A longer list would be of no use. */
+const LOST_BLOBS_MAX = 1024 * KiB;
 
 export interface RelocateOptions {
   readonly index: IndexStore;

@@ -14,8 +14,14 @@ import { plural } from '../../../base/plural.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { JOB_PRIORITIES, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
 import { checkPace, Pace } from '../jobs/pace.js';
-import { CONVERT_IDLE_PASSES_MAX, CONVERT_SHARE, PACE_SLEEP_MS } from '../limits.js';
+import { CONVERT_SHARE, PACE_SLEEP_MS } from '../limits.js';
 import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
+
+/**
+ * A conversion ends after this many passes without progress. The second converts the blobs whose extents changed during
+ * the first.
+ */
+const CONVERT_IDLE_PASSES_MAX = 2;
 
 export interface ConvertOptions {
   readonly namespace: Pick<PoolNamespace, 'classes' | 'activity' | 'metadataStore'>;

@@ -23,9 +23,20 @@ import { bytesPerRecord } from '../../../data/storage/format/record.js';
 import { tryDecodeLocation } from '../survey/rows.js';
 import { JOB_PRIORITIES, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
 import { checkPace, Pace, type ForegroundActivity } from '../jobs/pace.js';
-import { DRAIN_PASSES_MAX, DRAIN_SETTLE_MS, HEAL_SHARE, SURVEY_ROWS } from '../limits.js';
+import { HEAL_SHARE, SURVEY_ROWS } from '../limits.js';
 import { BlobRebuilder, type RebuilderOptions } from './rebuild.js';
 import { damagedRowsText, measureDisks, surveyBlobs, type Disks } from '../survey/survey.js';
+
+/**
+ * The most passes of one drain. The second finds blobs that had no row yet during the first; only failed moves need
+ * more.
+ */
+const DRAIN_PASSES_MAX = 8;
+/**
+ * How long a drain that has moved everything waits for the collector, which readers may keep from freeing the old
+ * places.
+ */
+const DRAIN_SETTLE_MS = 60_000;
 
 export interface DrainOptions extends RebuilderOptions {
   readonly disks: Disks;

@@ -29,7 +29,7 @@ import { bytesPerRecord } from '../../../data/storage/format/record.js';
 import { JOB_PRIORITIES, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
 import { checkPace, Pace, type ForegroundActivity } from '../jobs/pace.js';
 import type { DeadShards, RebuildAllowance } from './dead-shards.js';
-import { HEAL_ROUNDS_MAX, HEAL_SHARE } from '../limits.js';
+import { HEAL_SHARE } from '../limits.js';
 import { countInconsistent, inconsistentText } from '../survey/parity.js';
 import { BlobRebuilder, type RebuilderOptions } from './rebuild.js';
 import { canRescue, rescueReadable, type RescueOptions } from './rescue.js';
@@ -45,6 +45,12 @@ import {
   type Disks,
   type EndangeredRow,
 } from '../survey/survey.js';
+
+/**
+ * The most rounds of rebuilding and counting in one heal. A round follows only if the previous one found or changed
+ * something.
+ */
+const HEAL_ROUNDS_MAX = 16;
 
 export interface HealOptions extends RebuilderOptions {
   readonly namespace: RebuilderOptions['namespace'] & RescueOptions['namespace'];

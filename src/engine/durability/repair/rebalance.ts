@@ -17,9 +17,16 @@ import { bytesPerRecord } from '../../../data/storage/format/record.js';
 import type { DrainOptions } from './drain.js';
 import { JOB_PRIORITIES, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
 import { checkPace, Pace } from '../jobs/pace.js';
-import { PACE_SHARE, REBALANCE_PASSES_MAX, REBALANCE_TOLERANCE } from '../limits.js';
+import { PACE_SHARE } from '../limits.js';
 import { BlobRebuilder } from './rebuild.js';
 import { measureDisks, surveyBlobs } from '../survey/survey.js';
+
+/**
+ * Disks whose levels differ by at most this much count as balanced. A smaller difference is not worth moving data for.
+ */
+const REBALANCE_TOLERANCE = 0.05;
+/** The most passes of one rebalance over all blobs. The first does nearly all of the work. */
+const REBALANCE_PASSES_MAX = 4;
 
 /** How full a disk was before and after the rebalance, from 0 to 1. */
 export interface DiskLevel {

@@ -10,6 +10,7 @@
  * Shard data stays in native code: one call reads and verifies k records, computes the missing shards and writes them.
  * If fewer than k records are intact, the intact frames of the others are used.
  */
+import { MiB } from '../../../base/limits.js';
 import { WeakerCopy } from '../../namespace/content/replacement-rule.js';
 import { NO_DISK } from '../../../base/data/ids.js';
 import type { Clock } from '../../../base/async/clock.js';
@@ -22,7 +23,17 @@ import { replacedShards, samePlaces } from '../../../data/storage/format/locatio
 import { bytesPerRecord } from '../../../data/storage/format/record.js';
 import type { RebuildOptions, Storage, StoredBlob } from '../../../data/storage/api/storage.js';
 import type { Pace, PacedJob } from '../jobs/pace.js';
-import { PACE_SLEEP_MS, REBUILT_UNSYNCED_BYTES_MAX, REBUILDS_IN_FLIGHT_MAX } from '../limits.js';
+import { PACE_SLEEP_MS } from '../limits.js';
+
+/**
+ * A rebuild starts a background flush when this much is unsynced, and waits only if the previous flush is still
+ * running. A crash therefore loses about a second of a rotating disk's work, and the disks stay busy.
+ */
+const REBUILT_UNSYNCED_BYTES_MAX = 192 * MiB;
+/**
+ * The blobs that are rebuilt or moved concurrently in an idle pool. Small blobs need this many to keep the disks busy.
+ */
+const REBUILDS_IN_FLIGHT_MAX = 16;
 
 export interface RebuilderOptions {
   readonly namespace: Pick<PoolNamespace, 'metadataStore' | 'moved' | 'pins'>;

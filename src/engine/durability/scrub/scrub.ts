@@ -22,6 +22,7 @@ import { allEnded } from '../../../base/async/in-parallel.js';
 import { asOperatingError, crashOnBug, OperatingError } from '../../../base/errors.js';
 import type { BlobId, DiskNumber } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
+import { KiB } from '../../../base/limits.js';
 import { plural } from '../../../base/plural.js';
 import type { DiskSet } from '../../../data/disk/disk-set.js';
 import { blobKey } from '../../../metadata/index/schema/tables.js';
@@ -31,13 +32,7 @@ import { tryDecodeLocation } from '../survey/rows.js';
 import { JOB_PRIORITIES, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
 import { isKnown } from '../space/orphans.js';
 import { checkPace, Pace } from '../jobs/pace.js';
-import {
-  PACE_SHARE,
-  SCRUB_BYTES_PER_MS,
-  SCRUB_DISKS_IN_FLIGHT_MAX,
-  SCRUB_DOUBTS_MAX,
-  SCRUB_SETTLE_MS,
-} from '../limits.js';
+import { PACE_SHARE } from '../limits.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { inconsistentText } from '../survey/parity.js';
 import {
@@ -52,6 +47,20 @@ import {
 import type { DeadShards } from '../repair/dead-shards.js';
 import { SeenBlobs } from './seen-blobs.js';
 import { damagedRowsText, endangeredRows, measureDisks, stillNamed, surveyBlobs } from '../survey/survey.js';
+
+/** The disks that scrub reads concurrently. Verification keeps up with about this many rotating ones. */
+const SCRUB_DISKS_IN_FLIGHT_MAX = 12;
+/**
+ * The most records without a row that wait to be checked again. When the list is full, scrub settles it before it
+ * continues.
+ */
+const SCRUB_DOUBTS_MAX = 1024;
+/** How long scrub waits before it checks those records again. By then a blob that was being written has its row. */
+const SCRUB_SETTLE_MS = 5000;
+/**
+ * The highest disk speed that scrub assumes when it paces itself, because read-ahead hides the real cost of a record.
+ */
+const SCRUB_BYTES_PER_MS = 200 * KiB;
 
 export interface ScrubOptions extends ParityScrubOptions {
   readonly namespace: Pick<PoolNamespace, 'metadataStore' | 'unreadable'>;

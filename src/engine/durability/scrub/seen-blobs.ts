@@ -4,8 +4,14 @@
  * their record headers instead.
  */
 import type { BlobId } from '../../../base/data/ids.js';
-import { SCRUB_PAGE_BYTES, SCRUB_PAGES_MAX } from '../limits.js';
 
+/**
+ * The size of one page of the bitmap in which scrub marks the blobs that it saw on a disk. A page covers 2,048
+ * consecutive blobs.
+ */
+const SCRUB_PAGE_BYTES = 256;
+/** The most pages for one disk: 8 million blobs in 1 MiB. Scrub rereads the record headers of blobs that do not fit. */
+const SCRUB_PAGES_MAX = 4096;
 const BLOBS_IN_PAGE = SCRUB_PAGE_BYTES * 8;
 
 export class SeenBlobs {

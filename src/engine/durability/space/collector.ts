@@ -35,15 +35,22 @@ import { listLocationRecords } from '../../../data/storage/format/record.js';
 import type { Location } from '../../../base/data/location.js';
 import { rowLocation } from '../survey/survey.js';
 import { isSuperseded } from './old-copies.js';
-import {
-  COLLECT_FOUND_MAX,
-  COLLECT_FREES_MAX,
-  COLLECT_RETRY_MS_MAX,
-  COLLECT_RETRY_MS_MIN,
-  COLLECT_WAITING_MAX,
-} from '../limits.js';
 import { undecidedEpoch } from './older-index.js';
 import { unverifiedLoansEpoch } from '../../../metadata/index/schema/pool-rows.js';
+
+/**
+ * The first delay before the collector retries space that a disk refused to free. A retry costs one call for each
+ * shard.
+ */
+const COLLECT_RETRY_MS_MIN = 1_000;
+/** The delay doubles with each failure, up to this. */
+const COLLECT_RETRY_MS_MAX = 300_000;
+/** The most rows that wait for such a retry. One more ends the collector's round, and a later round tries again. */
+const COLLECT_WAITING_MAX = 4096;
+/** The free rows that the collector processes before it searches for more. With large blobs they cover several GiB. */
+const COLLECT_FOUND_MAX = 1024;
+/** The blobs that the collector frees concurrently. */
+const COLLECT_FREES_MAX = 16;
 
 export interface CollectorOptions extends Pick<ServiceDependencies, 'storage' | 'clock' | 'log'> {
   readonly namespace: Pick<PoolNamespace, 'metadataStore' | 'pins' | 'tasks'>;

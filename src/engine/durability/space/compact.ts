@@ -7,11 +7,13 @@ import type { Clock } from '../../../base/async/clock.js';
 import { type OperatingError, refuse } from '../../../base/errors.js';
 import { formatBytes } from '../../../base/values/size.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
-import { COMPACT_JOB_SEGMENTS_MAX } from '../limits.js';
 import { isUndecided } from '../../../metadata/index/schema/pool-rows.js';
 import { JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
 import { checkRate, Pace } from '../jobs/pace.js';
 import type { Compactor } from './compaction.js';
+
+/** The most segments that one run of `ostraka compact` empties. At their full size they hold 64 TiB. */
+const COMPACT_JOB_SEGMENTS_MAX = 65_536;
 
 export interface CompactOptions {
   readonly namespace: Pick<PoolNamespace, 'repacker' | 'space' | 'activity' | 'metadataStore'>;

@@ -24,7 +24,7 @@ import type { ServiceDependencies } from '../jobs/dependencies.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import { asOperatingError, crashOnBug, isErrno } from '../../../base/errors.js';
 import type { DiskNumber } from '../../../base/data/ids.js';
-import { COMPACT_LIVE_SHARE, COMPACT_SEGMENT_BYTES_MIN, SMALL_SEGMENT_BYTES } from '../../../base/limits.js';
+import { COMPACT_LIVE_SHARE, COMPACT_SEGMENT_BYTES_MIN, SMALL_SEGMENT_BYTES, MiB } from '../../../base/limits.js';
 import type { Supervisor } from '../../../base/tasks/supervisor.js';
 import type { Task } from '../../../base/tasks/task.js';
 import type { ScannedShard, SegmentUse } from '../../../data/storage/api/storage.js';
@@ -32,14 +32,21 @@ import { FREE_SHARE_OF_UNUSED } from '../../namespace/limits.js';
 import { Pace } from '../jobs/pace.js';
 import { BlobRebuilder, type RebuilderOptions } from '../repair/rebuild.js';
 import { plural } from '../../../base/plural.js';
-import {
-  COMPACT_BYTES_MAX,
-  COMPACT_INTERVAL_MS,
-  COMPACT_SHARE,
-  COMPACT_SURVEYS_MAX,
-  SMALL_SEGMENTS_MAX,
-} from '../limits.js';
 import type { Disks } from '../survey/survey.js';
+
+/**
+ * Compaction merges the small segments of a disk that has more than this many, until half as many remain. A start has
+ * to open each.
+ */
+const SMALL_SEGMENTS_MAX = 64;
+/** How often compaction searches for nearly empty segments. */
+const COMPACT_INTERVAL_MS = 10_000;
+/** The segments on each disk that one round scans to learn how much of them is live. */
+const COMPACT_SURVEYS_MAX = 16;
+/** The most data that one round moves. */
+const COMPACT_BYTES_MAX = 64 * MiB;
+/** The least share of the time for compaction, which only gains space. */
+const COMPACT_SHARE = 0.2;
 
 export interface SegmentCompactorOptions
   extends RebuilderOptions, Pick<ServiceDependencies, 'usage' | 'clock' | 'log'> {

@@ -13,9 +13,21 @@ import { UNFREED_SEGMENTS_MAX } from '../../../base/limits.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import { encodeSetting, lastSearch, lastSearchKey, type LastSearch } from '../../../metadata/index/schema/pool-rows.js';
 import type { SegmentFilter, Storage } from '../../../data/storage/api/storage.js';
-import { FULL_SEARCH_DELAY_MS, FULL_SEARCH_SECONDS, SEARCHED_LAST_SEGMENTS } from '../limits.js';
 import { protectedEpoch } from './older-index.js';
 import { ignoreUntilRetry } from '../../../base/expected-errors.js';
+
+/**
+ * A partition's leader searches this many segments at the end of an epoch on each store: writes may outlast the start
+ * of the next one.
+ */
+const SEARCHED_LAST_SEGMENTS = 2;
+/**
+ * The interval at which a partition's leader searches all segments for stranded records, which costs a request for each
+ * record.
+ */
+const FULL_SEARCH_SECONDS = 7 * 86_400;
+/** The least time from a failover, or from the last attempt, to a search of all segments. */
+const FULL_SEARCH_DELAY_MS = 3_600_000;
 
 export interface SearchScopeOptions {
   readonly index: Pick<IndexStore, 'get' | 'transact'>;

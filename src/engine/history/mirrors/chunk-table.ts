@@ -1,9 +1,13 @@
 /** Maps the hashes of the chunks in a spool to their offsets, in 16 bytes for each. A hash only proposes a chunk. */
 import { checksum } from '../../../base/native/checksums.js';
 import { DEDUP_REFERENCES_MAX } from '../../namespace/limits.js';
-import { SPOOLED_CHUNKS_MAX } from '../limits.js';
 import { isWorthRemembering } from './sent-ranges.js';
 
+/**
+ * The chunks that a receiver remembers, at 16 bytes each. They describe 4 TiB of large files, or two million small
+ * ones.
+ */
+const SPOOLED_CHUNKS_MAX = 2 ** 22;
 /** A full table has chains of 16 chunks. */
 const CHAINS = SPOOLED_CHUNKS_MAX / 16;
 const CHAIN_STEPS_MAX = 64;

@@ -13,7 +13,6 @@ import type { MissingFiles } from '../../namespace/api/missing-files.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type * as api from '../../namespace/api/mirrors.js';
-import { APPLY_RETRY_MS, RECEIVERS_MAX, SEND_READS_MAX } from '../limits.js';
 import { PRESENT, SavedState } from '../snapshots/saved-state.js';
 import { StatePaths } from '../snapshots/state-paths.js';
 import { discardReceipt } from './discarding.js';
@@ -30,6 +29,13 @@ import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
 import { MirrorSender } from './sender.js';
 import { keptStates, pathText, findPathRow } from './tree-states.js';
+
+/** The transfers that a pool receives at one time. Each holds two blobs in memory. */
+const RECEIVERS_MAX = 4;
+/** Received changes that could not be applied, as on a full pool, are tried again after this time. */
+const APPLY_RETRY_MS = 5000;
+/** The concurrent reads of all senders. */
+const SEND_READS_MAX = 8;
 
 export type PoolMirrorsOptions = Omit<ReceiverDependencies, 'readSlots' | 'checkRunning' | 'isInUse'> & {
   readonly tasks: Supervisor;

@@ -18,7 +18,6 @@ import {
   type VersionPlace,
 } from '../../namespace/api/tree-changes.js';
 import type { OffsetSpan } from '../../namespace/content/saved-ranges.js';
-import { SEND_AHEAD_BATCHES_MAX, SEND_AHEAD_BYTES_MAX } from '../limits.js';
 import { type ContentPiece, readContentPieces, type SentFile } from './content-pieces.js';
 import { type ExtentRead, ExtentReads, isDataError, readExtents, type ReadDependencies } from './extent-reads.js';
 import { IdSet } from '../../../base/data/id-set.js';
@@ -26,6 +25,9 @@ import type { SharedExtents } from './shared-extents.js';
 import type { ChangeSink } from './tree-diff.js';
 import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 
+/** A sender reads ahead until it holds this much data, or this many batches. */
+const SEND_AHEAD_BYTES_MAX = 4 * MiB;
+const SEND_AHEAD_BATCHES_MAX = 8;
 /** A batch ends at either size. */
 const BATCH_BYTES = 1 * MiB;
 const BATCH_ITEMS = 512;

@@ -18,7 +18,6 @@ import type { Ino } from '../../namespace/api/namespace.js';
 import type { IncomingTransfer, Received, ReceiveOptions } from '../../namespace/api/mirrors.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
 import { type Change, isSamePosition, type ChangePosition, START } from '../../namespace/api/tree-changes.js';
-import { MIRRORS_MAX, SNAPSHOTS_FOR_OWN_USE } from '../limits.js';
 import { SNAPSHOTS_MAX } from '../../namespace/limits.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { checkFileName } from '../../namespace/tree/directories.js';
@@ -32,6 +31,10 @@ import { storePlan } from './stored-plan.js';
 import { pathText, findPathRow } from './tree-states.js';
 import { ignoreInCleanup, ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 
+/** The mirrors of a pool. All rows stay in memory. */
+const MIRRORS_MAX = 1000;
+/** A receiver leaves this many of SNAPSHOTS_MAX to the operator and the schedule. */
+const SNAPSHOTS_FOR_OWN_USE = 256;
 /** The rows of a file take about this many times the bytes of its records, on each voter's disk. */
 const ROW_BYTES_PER_RECORD_BYTE = 8;
 

@@ -4,8 +4,13 @@
  */
 import { partitionPoint } from '../../../base/data/sorted.js';
 import type { NodeId } from '../../namespace/api/tree-changes.js';
-import { SENT_RANGES_MAX, SHARED_BYTES_MAX, SHARED_BYTES_MIN } from '../limits.js';
+import { SHARED_BYTES_MAX, SHARED_BYTES_MIN } from '../limits.js';
 
+/**
+ * The stored ranges that a sender remembers, at about 50 bytes each. They describe 2 TiB of large files, or half a
+ * million small ones.
+ */
+const SENT_RANGES_MAX = 2 ** 20;
 /** A range is its start and end in the container, its node, and its offset in that node. */
 const FIELDS = 4;
 /** The memory of a container without its ranges, in ranges. */

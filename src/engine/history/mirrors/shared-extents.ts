@@ -3,14 +3,13 @@
  * reads no data.
  */
 import type { BlobId } from '../../../base/data/ids.js';
-import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
+import { CHANGE_STEP_ROWS, MiB } from '../../../base/limits.js';
 import type { Row } from '../../../metadata/index/api/index-store.js';
 import { GIVEN_UP } from '../../../metadata/index/schema/extent-row.js';
 import { extentKey, referencesKey } from '../../../metadata/index/schema/tables.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { SHARE_PATH_BYTES_MAX, type ShareChange, type TreePath } from '../../namespace/api/tree-changes.js';
 import type { OffsetSpan } from '../../namespace/content/saved-ranges.js';
-import { BASE_SEARCH_BLOBS_MAX, BASE_SEARCH_BYTES_MIN, BASE_SEARCH_ROW_BYTES } from '../limits.js';
 import { type BlobUser, tryDecodeBlobUser, countReferences } from '../../namespace/packing/blob-users.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import { type ContentPiece, readContentPieces, type SentFile } from './content-pieces.js';
@@ -18,6 +17,14 @@ import type { SavedTree } from './saved-tree.js';
 import { SentRanges } from './sent-ranges.js';
 import type { ChangeSink } from './tree-diff.js';
 
+/** The blobs that an incremental sender looks for in its base, at about 100 bytes each. */
+const BASE_SEARCH_BLOBS_MAX = 2 ** 18;
+/**
+ * Scanning an extent takes about as long as sending this many bytes. A search may always cost as much as sending the
+ * second amount.
+ */
+const BASE_SEARCH_ROW_BYTES = 128;
+const BASE_SEARCH_BYTES_MIN = 2 * MiB;
 /** The extents that are scanned between two yields. One that is wanted takes about twenty reads. */
 const SEARCH_ROWS = 64;
 

@@ -14,7 +14,6 @@ import type { Snapshot } from '../../namespace/api/snapshots.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import type { States } from '../../namespace/transactions/timeline.js';
 import type { ObjectChanges } from '../../objects/object-changes.js';
-import { PURGE_DIRECTORIES_MAX, PURGES_MAX } from '../limits.js';
 import { withHistory } from '../search/pool-history.js';
 import type { ResolvedPath, TreeHistory } from '../search/tree-history.js';
 import type { PoolSnapshots } from '../snapshots/pool-snapshots.js';
@@ -22,6 +21,10 @@ import type { RestorePath } from '../snapshots/restore-run.js';
 import { NoRoomToPurge, PurgeRun, type PurgeRunDependencies } from './purge-run.js';
 import { PurgeSurveyor } from './survey.js';
 
+/** The purges whose snapshots still exist. All their rows stay in memory. */
+const PURGES_MAX = 1000;
+/** The directories that may have been above a purged path. The row of the purge lists them, at up to 8 bytes each. */
+const PURGE_DIRECTORIES_MAX = 65_536;
 /** The snapshots that one transaction gives new slots. A row has up to 2 KiB. */
 const STEP_SNAPSHOTS = 64;
 

@@ -7,10 +7,13 @@ import { S_IFDIR } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { EntrySpace, PathSpace, SpaceSums } from '../../namespace/api/path-history.js';
 import type { States } from '../../namespace/transactions/timeline.js';
-import { SPACE_ENTRIES_MAX, SURVEYED_LINKS_MAX } from '../limits.js';
+import { SURVEYED_LINKS_MAX } from '../limits.js';
 import type { RestorePath } from '../snapshots/restore-run.js';
 import { SharedData } from './shared-data.js';
 import type { HistoryLink, InodeInStates, TreeHistory, VersionLink } from './tree-history.js';
+
+/** The entries of one directory for which `du` keeps sums. The smallest of further ones are added up. */
+const SPACE_ENTRIES_MAX = 100_000;
 
 const noSpace = (): SpaceSums => ({ files: 0, liveBytes: 0, snapshotBytes: 0, versionBytes: 0 });
 const bytesIn = (sums: SpaceSums): number => sums.liveBytes + sums.snapshotBytes + sums.versionBytes;

@@ -13,10 +13,12 @@ import type { ExcludedDirectory, SnapshotExclusions, Snapshot } from '../../name
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import type { ObjectChanges } from '../../objects/object-changes.js';
-import { EXCLUDED_DIRECTORIES_MAX } from '../limits.js';
 import { ancestors } from './ancestors.js';
 import { PRESENT, SavedState } from './saved-state.js';
 import { StatePaths } from './state-paths.js';
+
+/** The directories that can be excluded from snapshots. The row of each snapshot lists them. */
+const EXCLUDED_DIRECTORIES_MAX = 256;
 
 interface ExclusionDependencies {
   readonly metadataStore: MetadataStore;

@@ -13,13 +13,17 @@ import { changeKey, parseChangeKey, parseContentKey } from '../../../metadata/in
 import { extentRange, referencesKey, TABLES } from '../../../metadata/index/schema/tables.js';
 import { extentOfRow, type ContentId } from '../../namespace/content/content.js';
 import { bytesOfSpans, savedContent, findUnsavedRanges } from '../../namespace/content/saved-ranges.js';
-import { FREED_EXTENTS_MAX } from '../limits.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import { coveredBytes, type WeightedRange } from '../../namespace/transactions/blob-usage.js';
 import { readBlobUsage } from '../../namespace/transactions/usage-change.js';
 import { readBackReferences, coveredBlobRange } from '../../namespace/usage/back-references.js';
 import type { RowSource } from './saved-state.js';
 
+/**
+ * The extents in shared or compressed blobs that are counted for the space that a deletion frees, at about 100 bytes
+ * each. Further ones count as freeing nothing.
+ */
+const FREED_EXTENTS_MAX = 1_048_576;
 /** The extents that are examined under the lock at a time. */
 const STEP_ROWS = 32;
 

@@ -7,9 +7,15 @@ import { LRUCache } from 'lru-cache';
 import { ROOT_INO, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
-import { DIFF_MOVES_MAX, PATH_DIRECTORIES_MAX } from '../limits.js';
+import { PATH_DIRECTORIES_MAX } from '../limits.js';
 import { findEntryName } from '../../namespace/transactions/entry-names.js';
 import type { NamedDirent, Name, StatePaths } from './state-paths.js';
+
+/**
+ * The renames that a diff keeps in memory to order them, at about 500 bytes each. Further ones are listed as removed
+ * and added.
+ */
+const DIFF_MOVES_MAX = 262_144;
 
 /** A file or directory that has moved between two states of the tree. */
 export interface RenamedEntry {

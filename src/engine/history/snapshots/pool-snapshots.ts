@@ -20,7 +20,6 @@ import type { Bucket } from '../../namespace/api/object-store.js';
 import type { Undo } from '../../namespace/api/undo.js';
 import type { PoolSpace } from '../../namespace/content/space.js';
 import type { ActiveInodes } from '../../namespace/inodes/active-inodes.js';
-import { SNAPSHOT_RETRY_MS } from '../limits.js';
 import { SNAPSHOTS_MAX } from '../../namespace/limits.js';
 import type { ObjectChanges } from '../../objects/object-changes.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
@@ -38,6 +37,9 @@ import { SnapshotFiles } from './snapshot-tree.js';
 import { checkLive } from './snapshot-watch.js';
 import { UndoSnapshot } from './undo-snapshot.js';
 import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
+
+/** If the data of a deleted snapshot cannot be released, that is tried again after this time. */
+const SNAPSHOT_RETRY_MS = 60_000;
 
 export type PoolSnapshotsOptions = RestoreDependencies & {
   readonly clock: Clock;

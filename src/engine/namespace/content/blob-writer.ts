@@ -1,17 +1,23 @@
 /** Stores dirty data as blobs, a bounded number at a time, and records each one in `Locations` as pending. */
 import { asOperatingError, isErrno, OperatingError } from '../../../base/errors.js';
 import { COMPRESSION_LEVEL_DEFAULT } from '../../../base/values/compression.js';
-import { STORES_IN_FLIGHT_MAX } from '../../../base/limits.js';
+import { STORES_IN_FLIGHT_MAX, MiB } from '../../../base/limits.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
 import type { RemoteContent } from '../../../data/storage/api/direct.js';
 import type { BlobProfile, Storage, StoredBlob } from '../../../data/storage/api/storage.js';
 import type { BufferPool } from '../../../base/data/buffers.js';
 import { readOnlyError } from '../../../metadata/index/api/index-store.js';
-import { DIRECT_WRITE_BYTES_MIN, PACK_EXTENT_BYTES_MIN, UNPACKED_BYTES_MAX } from '../limits.js';
+import { DIRECT_WRITE_BYTES_MIN, PACK_EXTENT_BYTES_MIN } from '../limits.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { PoolSpace } from './space.js';
 import { ignoreOptionalStep } from '../../../base/expected-errors.js';
+
+/**
+ * While disks are offline, a new blob has too few shards. Small data then stays in the index, of which every voter has
+ * a copy, until the disks return. Once this much has accumulated, further small data is stored like large data.
+ */
+export const UNPACKED_BYTES_MAX = 256 * MiB;
 
 export class BlobWriter {
   readonly #storage: Storage;

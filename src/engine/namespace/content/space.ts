@@ -22,11 +22,14 @@ import type { Code } from '../../../base/values/code.js';
 import type { PoolCapacity, Storage } from '../../../data/storage/api/storage.js';
 import { IndexSpace } from './index-space.js';
 import type { FileSystemStatus } from '../api/namespace.js';
-import { FREE_SHARE_OF_POOL, STATFS_BLOCK_BYTES } from '../limits.js';
+import { FREE_SHARE_OF_POOL } from '../limits.js';
 import { blobDiskBytes } from '../transactions/blob-usage.js';
 import type { Claims } from '../transactions/claims.js';
 import type { ClassSet } from '../transactions/class-set.js';
 import { ignoreUntilRetry } from '../../../base/expected-errors.js';
+
+/** The unit in which statfs(2) reports space. It is the size of a page, and of a block of ext4. */
+const STATFS_BLOCK_BYTES = 4096;
 
 /** The pool's capacity, with the space that repacking can gain. */
 export interface SpaceFigures extends PoolCapacity {

@@ -4,13 +4,15 @@ import { refuse } from '../../../base/errors.js';
 import type { ByteRange } from '../../../data/storage/api/storage.js';
 import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
-import { PREALLOCATIONS_MAX } from '../limits.js';
 import { NO_ROOM } from '../transactions/claims.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import { preallocatedOverlap, spanningRange } from '../transactions/preallocations.js';
 import { findHoles, totalRangeBytes } from '../write/holes.js';
 import type { RoomAttempt } from '../write/room.js';
 import type { WriteBack } from '../write/write-back.js';
+
+/** The files that have a preallocation. Each takes about 300 bytes of memory. */
+const PREALLOCATIONS_MAX = 100_000;
 
 interface Dependencies {
   readonly metadataStore: MetadataStore;

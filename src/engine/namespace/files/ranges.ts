@@ -21,11 +21,14 @@ import { clearRange, extentOfRow, overlapping, putExtent } from '../content/cont
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { AllocateMode, FileCaller } from '../api/namespace.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
-import { FILE_BYTES_MAX, SEEK_ROWS } from '../limits.js';
+import { FILE_BYTES_MAX } from '../limits.js';
 import type { WriteBack } from '../write/write-back.js';
 import { preallocatedOverlap } from '../transactions/preallocations.js';
 import { preallocate } from './preallocate.js';
 import type { LockedFiles } from './locked-files.js';
+
+/** The extents that SEEK_DATA and SEEK_HOLE read first. */
+const SEEK_ROWS = 4;
 
 export interface RangesOptions {
   readonly metadataStore: MetadataStore;

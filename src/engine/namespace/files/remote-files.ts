@@ -16,7 +16,7 @@ import type { FileCaller, Ino, OpenHandle } from '../api/namespace.js';
 import type { BlobWriter } from '../content/blob-writer.js';
 import { extentOfRow } from '../content/content.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
-import { BATCH_SKEW_SECONDS, FILE_BYTES_MAX, LOCATED_BYTES_MIN } from '../limits.js';
+import { FILE_BYTES_MAX, LOCATED_BYTES_MIN } from '../limits.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { WriteCost } from '../write/admission.js';
 import { RoomGrant } from '../write/grant.js';
@@ -24,6 +24,8 @@ import type { WriteBack, BatchRange } from '../write/write-back.js';
 import type { Files } from './files.js';
 import type { LockedFiles } from './locked-files.js';
 
+/** A batch of writes that is dated further from our clock gets our time, so that a wrong clock misdates no file. */
+const BATCH_SKEW_SECONDS = 30;
 /** A read of 1 MiB touches no more large extents. */
 const LOCATED_EXTENTS_MAX = 10;
 

@@ -10,7 +10,17 @@
  * Small writes do not wait behind large ones: the bytes of waiting large writes are not counted against them, and they
  * may overdraw a little.
  */
-import { BUDGET_LEAVING_BYTES_MAX, BUDGET_SMALL_BYTES_MAX, BUDGET_SMALL_OVERDRAFT_BYTES_MAX } from '../limits.js';
+import { KiB, MiB } from '../../../base/limits.js';
+
+/** A write of at most this size does not wait for memory behind larger writes. */
+export const BUDGET_SMALL_BYTES_MAX = 64 * KiB;
+/**
+ * How far small writes may exceed the memory budget: by this much, or by a quarter if that is less, not counting the
+ * data of waiting writers.
+ */
+export const BUDGET_SMALL_OVERDRAFT_BYTES_MAX = 4 * MiB;
+/** Large writes wait while this much is being stored, however large the budget is. A `close` queues behind it. */
+export const BUDGET_LEAVING_BYTES_MAX = 96 * MiB;
 
 interface Waiting {
   readonly bytes: number;

@@ -15,7 +15,10 @@ import type { StoredBlob } from '../../../data/storage/api/storage.js';
 import type { RecordChange } from '../api/namespace.js';
 import type { DirtyChunk, ChunkMemory } from './memory.js';
 import { RangeMap } from '../../../base/data/range-map.js';
-import { WINDOW_PIECES_BYTES_MAX, WINDOW_PIECES_MAX } from '../limits.js';
+import { WINDOW_PIECES_BYTES_MAX } from '../limits.js';
+
+/** The most separate pieces that a window keeps. Beyond that it gets one buffer for the whole window. */
+const WINDOW_PIECES_MAX = 64;
 
 /** The times that a write buffer sets. An undefined time stays as it is. */
 export interface WriteBufferTimes {

@@ -19,12 +19,14 @@ import { putExtentRow } from '../content/extent-rows.js';
 import { mayMoveData, WeakerCopy } from '../content/replacement-rule.js';
 import { bytesOfSpans, type OffsetSpan } from '../content/saved-ranges.js';
 import { abortWriteBack, stageBlob } from '../content/staged-blobs.js';
-import { REPACK_PASSES_MAX } from '../limits.js';
 import { blobDiskBytes } from '../transactions/blob-usage.js';
 import { exemptFromLocks } from '../transactions/lock-changes.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { UsageMeter } from '../usage/meter.js';
 import { findBlobLocation, listBlobUsers, type BlobUser } from './blob-users.js';
+
+/** How often the repacker looks for the extents of a blob that keep changing while it moves them. */
+const REPACK_PASSES_MAX = 8;
 
 export interface RewriterOptions extends Pick<
   CoreDependencies,

@@ -8,7 +8,7 @@ import { Buffer } from 'node:buffer';
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import { OperatingError } from '../../../base/errors.js';
 import type { BlobId } from '../../../base/data/ids.js';
-import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
+import { CHANGE_STEP_ROWS, MiB } from '../../../base/limits.js';
 import type { Row } from '../../../metadata/index/api/index-store.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
 import type { BlobExtent, Extent } from '../../../metadata/index/schema/extent-row.js';
@@ -19,16 +19,20 @@ import { countBlobUses } from '../content/kept-blobs.js';
 import { readBlobUsage } from '../transactions/usage-change.js';
 import { readBackReferences } from '../usage/back-references.js';
 import { packedRow, type Packed, type PackStore } from './pack-store.js';
-import {
-  DEFRAGMENTED_BYTES_MAX,
-  DEFRAGMENTED_FREE_SHARE,
-  FRAGMENTS_MIN,
-  FRAGMENTS_PER_RUN_MIN,
-  PACK_EXTENTS_MAX,
-  REPACK_PAUSE_MS,
-  REPACK_READS_MAX,
-  SHARED_BYTES_SHARE,
-} from '../limits.js';
+import { FRAGMENTS_MIN, FRAGMENTS_PER_RUN_MIN, PACK_EXTENTS_MAX } from '../limits.js';
+
+/**
+ * The most that one pass defragments, in bytes and as a share of the free and reclaimable space. The old blobs are
+ * freed only later.
+ */
+const DEFRAGMENTED_BYTES_MAX = 1024 * MiB;
+const DEFRAGMENTED_FREE_SHARE = 0.25;
+/** Data that shares more than this fraction with copies of the file is not defragmented. */
+const SHARED_BYTES_SHARE = 0.25;
+/** The extents that the defragmenter reads concurrently. */
+const REPACK_READS_MAX = 16;
+/** The pause between two steps of the defragmenter. A step takes a few milliseconds. */
+const REPACK_PAUSE_MS = 5;
 
 export interface DefragmenterOptions extends Pick<
   CoreDependencies,

@@ -7,7 +7,13 @@
  *      └──content changed──┴──▶ (forgotten)
  */
 import { NumberMap } from '../../../base/data/number-map.js';
-import { FRESH_BYTES_MAX } from '../limits.js';
+import { MiB } from '../../../base/limits.js';
+
+/**
+ * The content of small files that stays in memory between commit and packing, so that the packer need not read it from
+ * the index.
+ */
+const FRESH_BYTES_MAX = 4 * MiB;
 
 /**
  * The position of an inline extent. A second copy of its data would be promoted in the V8 heap, and double the major

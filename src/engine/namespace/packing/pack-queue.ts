@@ -20,7 +20,10 @@ import { extentOfRow } from '../content/content.js';
 import { classOfExtent } from './extent-class.js';
 import { packedRow, type Packed } from './pack-store.js';
 import type { SmallExtents } from './small-extents.js';
-import { PACK_EXTENT_BYTES_MIN, PACK_EXTENTS_MAX, PACK_FILE_EXTENTS_MAX } from '../limits.js';
+import { PACK_EXTENT_BYTES_MIN, PACK_EXTENTS_MAX } from '../limits.js';
+
+/** The extents of one file that are packed at a time. */
+const PACK_FILE_EXTENTS_MAX = 256;
 
 /** The extents of one pack. */
 export interface Pack {

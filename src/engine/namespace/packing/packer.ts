@@ -10,7 +10,7 @@
  * While disks are offline, small data stays in the index: every voter has a copy, which protects it better than a blob
  * that lacks shards. `BlobWriter.inlineBytesMax` bounds that data.
  */
-import { BACKGROUND_INTERVAL_MS, INDEX_WAITERS_MAX } from '../../../base/limits.js';
+import { BACKGROUND_INTERVAL_MS, INDEX_WAITERS_MAX, MiB } from '../../../base/limits.js';
 import type { Supervisor } from '../../../base/tasks/supervisor.js';
 import type { Task } from '../../../base/tasks/task.js';
 import { keyAfter } from '../../../metadata/index/kv/keys.js';
@@ -23,18 +23,20 @@ import { type Defragmented, Defragmenter } from './defragmenter.js';
 import type { Repacker } from './repacker.js';
 import { SmallExtents } from './small-extents.js';
 import type { PoolSpace } from '../content/space.js';
-import {
-  PACK_BYTES_MAX,
-  PACK_EXTENTS_MAX,
-  PACK_IDLE_MS,
-  PACK_WAITING_BYTES_MIN,
-  PACKS_AT_A_TIME_MAX,
-  REPACK_BUSY_INTERVAL_MS,
-  REPACK_INTERVAL_MS,
-} from '../limits.js';
+import { PACK_BYTES_MAX, PACK_EXTENTS_MAX } from '../limits.js';
 import type { RewriterOptions } from './blob-rewriter.js';
 import { PackQueue, type Pack } from './pack-queue.js';
 import { SavedQueue } from './saved-queue.js';
+
+/** After this many packs the packer checks what else it has to do. */
+const PACKS_AT_A_TIME_MAX = 256;
+/** The packer starts when this much data waits, or when nothing was written for PACK_IDLE_MS. */
+const PACK_WAITING_BYTES_MIN = 2 * MiB;
+export const PACK_IDLE_MS = 2000;
+/** The time between two passes that defragment files and repack the blobs that are at most half in use. */
+const REPACK_INTERVAL_MS = 300_000;
+/** The time between two passes that defragment and repack, while small writes never pause, as with a database. */
+const REPACK_BUSY_INTERVAL_MS = 1_800_000;
 
 export interface PackerOptions extends RewriterOptions {
   readonly tasks: Supervisor;

@@ -20,20 +20,30 @@ import type { Task } from '../../../base/tasks/task.js';
 import { WeakerCopy } from '../content/replacement-rule.js';
 import type { Need } from '../content/space.js';
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
-import {
-  FREE_SHARE_OF_POOL,
-  FREE_SHARE_OF_UNUSED,
-  RECLAIM_DELAY_MS,
-  RECLAIM_POLL_MS,
-  RECLAIM_REST_MS,
-  RELEASE_TIME_FACTOR,
-  REPACK_RANKS,
-  SHARED_MEASURE_INTERVAL_MS,
-  SHARED_MEASURE_URGENT_MS,
-} from '../limits.js';
+import { FREE_SHARE_OF_POOL, FREE_SHARE_OF_UNUSED, REPACK_RANKS } from '../limits.js';
 import { BlobRewriter, buildRepackSource, type RewriterOptions, type Rewritten } from './blob-rewriter.js';
 import type { BlobUser } from './blob-users.js';
 import { type RepackGroup, SparseBlobs } from './sparse-blobs.js';
+
+/**
+ * The repacker compares the free space with its target this soon after a change, and also at the interval below,
+ * because other programs use space too.
+ */
+const RECLAIM_DELAY_MS = 200;
+const RECLAIM_POLL_MS = 60_000;
+/** After the repacker has examined the sparse blobs in vain, it does not do so again for this long. */
+const RECLAIM_REST_MS = 5000;
+/**
+ * A batch of rewrites takes this many times as long as the index backup that frees its old blobs, if there is room for
+ * that.
+ */
+const RELEASE_TIME_FACTOR = 2;
+/**
+ * Blobs that several partitions use are measured again at this interval, and at the shorter one while writes find no
+ * room.
+ */
+const SHARED_MEASURE_INTERVAL_MS = 24 * 3_600_000;
+const SHARED_MEASURE_URGENT_MS = 60_000;
 
 export interface RepackerOptions extends RewriterOptions, Pick<CoreDependencies, 'space' | 'tasks' | 'stopped'> {}
 

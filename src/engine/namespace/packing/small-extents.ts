@@ -7,7 +7,12 @@
  * For a file with very many small extents, only the first ones are remembered, with the offset at which the scan has to
  * continue.
  */
-import { SMALL_EXTENTS_MAX, SMALL_EXTENTS_PER_FILE_MAX } from '../limits.js';
+
+/**
+ * The small extents of large files whose offsets are remembered, at about 50 bytes each: in total, and for one file.
+ */
+const SMALL_EXTENTS_MAX = 65_536;
+export const SMALL_EXTENTS_PER_FILE_MAX = 16_384;
 
 interface Known {
   offsets: Set<number>;

@@ -13,12 +13,20 @@ import { survivesAsMuch } from '../../../data/storage/api/protection.js';
 import { countOwnBlobUses } from '../content/kept-blobs.js';
 import { readProtection } from '../content/replacement-rule.js';
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
-import { CONVERT_EXTENTS_MAX, REPACK_EXAMINED_MAX, REPACK_RANKS, REPACK_RETRY_MS } from '../limits.js';
+import { CONVERT_EXTENTS_MAX, REPACK_RANKS } from '../limits.js';
 import { blobDiskBytes, repackRank, repackedBytesMin, estimateStoredBytes } from '../transactions/blob-usage.js';
 import { readBlobUsage } from '../transactions/usage-change.js';
 import type { UsageMeter } from '../usage/meter.js';
 import { buildRepackSource, type RepackSource } from './blob-rewriter.js';
 import { findBlobLocation, unchangedUsers, listBlobUsers } from './blob-users.js';
+
+/**
+ * The sparse blobs that are examined for one new blob, and the unreadable ones that are remembered. Only damage
+ * exhausts it.
+ */
+const REPACK_EXAMINED_MAX = 65_536;
+/** An unreadable blob is examined again after this time. */
+const REPACK_RETRY_MS = 60_000;
 
 export interface SparseBlobsOptions extends Pick<CoreDependencies, 'metadataStore' | 'storage' | 'clock'> {
   readonly meter: UsageMeter;

@@ -10,7 +10,9 @@ import type { Pins } from '../../../base/data/pins.js';
 import { allSettled, asOperatingError, OperatingError } from '../../../base/errors.js';
 import { sliceExtent, type Extent } from '../../../metadata/index/schema/extent-row.js';
 import type { ObjectRange } from '../api/object-store.js';
-import { DIRECT_READS_MAX } from '../limits.js';
+
+/** The reads that one range of an object has in flight when it bypasses the cache. Each may be a whole blob. */
+const DIRECT_READS_MAX = 8;
 
 /** Finds, pins and reads the extents of an object. */
 export interface RangeSource {

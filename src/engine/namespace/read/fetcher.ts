@@ -17,11 +17,13 @@ import type { Storage } from '../../../data/storage/api/storage.js';
 import { BufferPool } from '../../../base/data/buffers.js';
 import { blobContentBytes } from '../../../base/data/location.js';
 import type { Pins } from '../../../base/data/pins.js';
-import { READ_GRANULE_BYTES } from '../limits.js';
 import type { Locations } from '../transactions/locations.js';
 import { GIVEN_UP } from '../../../metadata/index/schema/extent-row.js';
 import { ReadAhead, type ReadAheadExtent } from './read-ahead.js';
 import { ReadCache, type CachedRange } from './read-cache.js';
+
+/** When several files of a pack are read, the pack is fetched in granules of this size, which is one disk's share. */
+export const READ_GRANULE_BYTES = 256 * KiB;
 
 /** The blob has no row any more, so the read plan is out of date. */
 export class BlobGone extends Error {

@@ -14,7 +14,10 @@ import { extentRange } from '../../../metadata/index/schema/tables.js';
 import { extentOfRow, readExtentsBackwards, onlyExtent } from '../content/content.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
 import { RangeMap, type MappedRange } from '../../../base/data/range-map.js';
-import { EXTENT_CACHE_BYTES_MAX, EXTENT_RANGE_ROWS } from '../limits.js';
+import { EXTENT_RANGE_ROWS } from '../limits.js';
+
+/** The size of the cache of extent lists. Inline data counts in full. */
+const EXTENT_CACHE_BYTES_MAX = 4 * MiB;
 
 /** All extents that overlap `start` … `end`. */
 interface Found {

@@ -7,11 +7,16 @@ import { withFinally, type Awaitable } from '../../../base/async/awaitable.js';
 import type { BlobId } from '../../../base/data/ids.js';
 import type { Pins } from '../../../base/data/pins.js';
 import { allSettled, asOperatingError } from '../../../base/errors.js';
-import { FUSE_IO_BYTES_MAX, KiB } from '../../../base/limits.js';
+import { FUSE_IO_BYTES_MAX, KiB, MiB } from '../../../base/limits.js';
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
 import type { OpenFile } from '../inodes/active-inode.js';
-import { READ_SEQUENTIAL_SLACK_BYTES } from '../limits.js';
 import type { ReadAccessKind, Fetched, Fetcher, FetchHint } from './fetcher.js';
+
+/**
+ * A read this far from the end of the previous one still counts as sequential, because the kernel's read-ahead arrives
+ * out of order.
+ */
+const READ_SEQUENTIAL_SLACK_BYTES = 2 * MiB;
 
 interface BlobPiece {
   readonly blob: BlobId;

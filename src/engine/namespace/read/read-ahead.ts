@@ -8,13 +8,24 @@
  */
 import { Semaphore } from '../../../base/async/semaphore.js';
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
-import {
-  READ_AHEAD_FIRST_EXTENTS,
-  READ_AHEAD_GROWTH,
-  READ_AHEAD_IN_FLIGHT_MAX,
-  READ_AHEAD_ROOM_SHARE,
-  READ_RUN_EXTENTS_MAX,
-} from '../limits.js';
+
+/**
+ * The extents that are read ahead for a new sequential reader, and how many more each full extent that it reads allows.
+ */
+const READ_AHEAD_FIRST_EXTENTS = 2;
+const READ_AHEAD_GROWTH = 3;
+/**
+ * The reads ahead that the disks of a class have at a time. With a 4+2 code, six consecutive blobs load six disks
+ * evenly.
+ */
+export const READ_AHEAD_IN_FLIGHT_MAX = 6;
+/**
+ * The most extents that are read ahead in one sequence. A rotating disk then spends a tenth of its time on the seek
+ * before it.
+ */
+const READ_RUN_EXTENTS_MAX = 8;
+/** A sequence takes at most this share of the cache's remaining room, so each further reader gets a shorter one. */
+const READ_AHEAD_ROOM_SHARE = 1 / 8;
 
 export type ReadAheadExtent = Extent & { kind: 'blob' };
 

@@ -11,8 +11,18 @@ import { assert } from '../../../base/assert.js';
 import type { Cancel, Clock } from '../../../base/async/clock.js';
 import type { BufferPool } from '../../../base/data/buffers.js';
 import { MiB } from '../../../base/limits.js';
-import { READ_CACHE_REST_MS, READ_FINISHED_UNITS_MAX } from '../limits.js';
 import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
+
+/**
+ * The units that stay cached after their readers have finished them. The kernel may ask for a skipped page megabytes
+ * later.
+ */
+export const READ_FINISHED_UNITS_MAX = 4;
+/**
+ * Unused cache entries are evicted after this time. With the read-ahead of the kernel, a reader of 1 MiB/s asks every
+ * four seconds.
+ */
+export const READ_CACHE_REST_MS = 10_000;
 
 export interface CachedRange {
   readonly key: string;

@@ -3,10 +3,14 @@
  * functions.
  */
 import { blobContentBytes, type Location } from '../../../base/data/location.js';
+import { KiB } from '../../../base/limits.js';
 import type { BlobUsage, SpaceTotals } from '../../../metadata/index/schema/usage-rows.js';
 import { isCompressed } from '../../../data/storage/codec/layout.js';
 import { bytesPerRecord } from '../../../data/storage/format/record.js';
-import { REPACK_RANKS, REPACKED_SHARD_BYTES_MIN } from '../limits.js';
+import { REPACK_RANKS } from '../limits.js';
+
+/** Little used data is collected until each shard has this size. Its header and padding then take at most 1.6 %. */
+const REPACKED_SHARD_BYTES_MIN = 512 * KiB;
 
 /** What a row holds besides the space, which follows from it. */
 export type BlobCoverage = Omit<BlobUsage, keyof SpaceTotals>;

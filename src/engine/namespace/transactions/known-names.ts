@@ -7,8 +7,10 @@
  * directories that have not gained a name for the longest time are dropped first.
  */
 import type { Ino } from '../api/namespace.js';
-import { KNOWN_DIRECTORIES_MAX, KNOWN_NAMES_SLOTS_MAX } from '../limits.js';
 
+/** The hash slots (4 bytes each, at least two for each name) and the directories that `KnownNames` keeps. */
+const KNOWN_NAMES_SLOTS_MAX = 1_048_576;
+const KNOWN_DIRECTORIES_MAX = 8_192;
 const SLOTS_MIN = 16;
 
 /** FNV-1a over the bytes of a name; never 0, which marks a free slot. */

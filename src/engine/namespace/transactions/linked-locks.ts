@@ -20,9 +20,14 @@ import { decodeInode, hasName, type InodeRow } from '../../../metadata/index/sch
 import { NO_DIRECTORY, NO_END, parseLockedEntryKey } from '../../../metadata/index/schema/lock-rows.js';
 import { inodeKey, orderRange, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import { isDirectory, S_IFDIR } from '../api/modes.js';
-import { SEARCHED_DIRECTORIES_MAX } from '../limits.js';
 import type { ClockWatch } from './clock-watch.js';
 import { ownLockUntilMs } from './locked-entries.js';
+
+/**
+ * The directories that are remembered to hold no locked file with several names, between the search for one and their
+ * renames.
+ */
+const SEARCHED_DIRECTORIES_MAX = 1024;
 
 interface Survey {
   /** The locked entries that are still to be read. */

@@ -38,9 +38,11 @@ import {
   withDigests,
 } from '../../../data/storage/format/location-codec.js';
 import type { StoredBlob, Storage } from '../../../data/storage/api/storage.js';
-import { LOCATION_CACHE_MAX } from '../limits.js';
 import { must } from '../../../base/assert.js';
 import type { BlobSource } from '../../../data/storage/api/direct.js';
+
+/** The locations that are cached in decoded form, at about 500 bytes each, or twice as much with a chunk table. */
+const LOCATION_CACHE_MAX = 4096;
 
 /** A blob that is stored but has no row in the index yet. */
 export interface PendingBlob extends StoredBlob {

@@ -29,7 +29,6 @@ import type { Decoded, TableName } from '../../../metadata/index/schema/traits.j
 import { type Counters, decodeCounters } from '../../../metadata/index/schema/work-rows.js';
 import type { Storage } from '../../../data/storage/api/storage.js';
 import { isDirectory } from '../api/modes.js';
-import { INODE_CACHE_MAX } from '../limits.js';
 import { Claims } from './claims.js';
 import { ClassSet } from './class-set.js';
 import { ClockWatch } from './clock-watch.js';
@@ -46,6 +45,9 @@ import { NoRoomToSave, SaveFirst } from './row-saver.js';
 import { SnapshotSet } from './snapshot-set.js';
 import { SplitBuckets } from './split-buckets.js';
 import type { BlobSizes } from './usage-change.js';
+
+/** The inode rows, and separately the name rows, that are cached in decoded form. */
+const INODE_CACHE_MAX = 8_192;
 
 const NO_COUNTERS: Counters = { inodes: 0, usedBytes: 0, nextIno: 1 };
 /** An ETag has room for a change count of 48 bits, and an epoch has 20. */

@@ -11,8 +11,16 @@ import { decodeInode, hasName, type InodeRow, ROOT_INO } from '../../../metadata
 import type { SnapshotRow } from '../../../metadata/index/schema/snapshot-rows.js';
 import { inodeKey, orderKey } from '../../../metadata/index/schema/tables.js';
 import { versionLinkKey } from '../../../metadata/index/schema/version-rows.js';
-import { CACHED_VIEWS_MAX, DIRECTORY_DEPTH_MAX, FILE_BYTES_MAX, VIEWED_DIRECTORIES_MAX } from '../limits.js';
+import { DIRECTORY_DEPTH_MAX, FILE_BYTES_MAX } from '../limits.js';
 import type { States, Timeline } from './timeline.js';
+
+/**
+ * The earlier sizes of files that are remembered with the snapshots that show them. They take up to 20 MiB, and suffice
+ * for 250 files that change in each of 1,000 snapshots.
+ */
+const CACHED_VIEWS_MAX = 256 * 1024;
+/** The directories for which it is remembered which snapshots leave their entries out. */
+const VIEWED_DIRECTORIES_MAX = 4096;
 
 type Content = Pick<InodeRow, 'ino' | 'generation'>;
 

@@ -5,8 +5,14 @@ import { S_IFDIR } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import { ObjectError } from '../api/object-store.js';
 import { MirrorError } from '../api/mirror-error.js';
-import { MIRROR_POLL_MS, MIRROR_WAIT_MS } from '../limits.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
+
+/**
+ * An S3 request waits this long for a changing mirror, which is enough for most changes and below the timeouts of
+ * clients.
+ */
+const MIRROR_WAIT_MS = 5000;
+const MIRROR_POLL_MS = 50;
 
 /**
  * Follows a path as far as its directories exist, and stops at a mirror. `depth` counts the names that it has followed.

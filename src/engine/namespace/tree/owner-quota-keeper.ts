@@ -16,10 +16,13 @@ import { changedInode, decodeInode, hasName, type InodeRow } from '../../../meta
 import { isOwnerId, type OwnerId } from '../../../metadata/index/schema/quota-row.js';
 import { inodeKey, parseNumberKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import { decodeVersionLink, versionLinkKey } from '../../../metadata/index/schema/version-rows.js';
-import { DIRECTORY_DEPTH_MAX, QUOTAS_MAX, RECOUNTED_QUOTAS_MAX } from '../limits.js';
+import { DIRECTORY_DEPTH_MAX, QUOTAS_MAX } from '../limits.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { charged, isCounted, isCounting, listQuotaOwners } from '../transactions/owner-quotas.js';
 import { changedLimit, type QuotaLimits } from './quota-keeper.js';
+
+/** The rows of this many quotas of users fit into one entry of the log. */
+export const RECOUNTED_QUOTAS_MAX = 2000;
 
 export interface OwnerQuotaKeeperOptions extends Pick<CoreDependencies, 'metadataStore' | 'tasks' | 'stopped'> {
   readonly clock: Pick<Clock, 'yield'>;

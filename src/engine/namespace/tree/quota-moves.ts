@@ -10,7 +10,9 @@ import { orderRange } from '../../../metadata/index/schema/tables.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { isDirectory } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
-import { QUOTA_MOVE_INODES_MAX } from '../limits.js';
+
+/** The inodes that one rename may move between quotas. This keeps its transaction about as large as others. */
+const QUOTA_MOVE_INODES_MAX = 256;
 
 /**
  * Assigns `ino` and its tree to `quota`.

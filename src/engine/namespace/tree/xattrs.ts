@@ -8,7 +8,7 @@ import { LRUCache } from 'lru-cache';
 import { when, type Awaitable } from '../../../base/async/awaitable.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
-import { NAME_BYTES_MAX, XATTR_VALUE_BYTES_MAX } from '../../../base/limits.js';
+import { NAME_BYTES_MAX, XATTR_VALUE_BYTES_MAX, KiB } from '../../../base/limits.js';
 import { decodeBytes, encodeBytes } from '../../../metadata/index/schema/dirent-row.js';
 import { changedInode, INODE_HAS_XATTRS, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { parseXattrKey, xattrKey, xattrRange } from '../../../metadata/index/schema/tables.js';
@@ -19,8 +19,12 @@ import type { MetadataStore } from '../transactions/metadata-store.js';
 import { fileType, isDirectory, S_IFLNK, XATTR_CREATE, XATTR_REPLACE } from '../api/modes.js';
 import type { Ino, RecordChange } from '../api/namespace.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
-import { XATTR_LIST_BYTES_MAX, XATTR_ROW_BYTES, XATTRS_BYTES_MAX, XATTR_TOTALS_MAX } from '../limits.js';
+import { XATTR_ROW_BYTES, XATTRS_BYTES_MAX } from '../limits.js';
 
+/** The total size of the names of one inode's extended attributes (XATTR_LIST_MAX). */
+export const XATTR_LIST_BYTES_MAX = 64 * KiB;
+/** The inodes for which the total size of the extended attributes is cached. */
+const XATTR_TOTALS_MAX = 1024;
 const CLASSES = ['user.', 'trusted.', 'security.'];
 
 /**

@@ -21,12 +21,21 @@ import { unmeasuredBlobKey, unmeasuredInodeKey } from '../../../metadata/index/s
 import { decodeNumber, encodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import { extentOfRow } from '../content/content.js';
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
-import { CONVERT_SCAN_ROWS, MEASURE_DELAY_MS, MEASURE_SHARE, MEASURE_STEP_BLOBS } from '../limits.js';
+import { CONVERT_SCAN_ROWS } from '../limits.js';
 import { type BlobCoverage, emptyBlobCoverage } from '../transactions/blob-usage.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { readBlobUsage } from '../transactions/usage-change.js';
 import { measure } from './back-references.js';
 import { UsageSurveyor, type SurveyOptions } from './survey.js';
+
+/**
+ * The meter starts this long after a change, so that a blob that changes often is measured once. It takes this share of
+ * the time.
+ */
+const MEASURE_DELAY_MS = 1000;
+const MEASURE_SHARE = 0.2;
+/** The blobs that the usage meter measures between two pauses. Each takes up to a few milliseconds. */
+const MEASURE_STEP_BLOBS = 8;
 
 export interface MeterOptions extends SurveyOptions, Pick<CoreDependencies, 'tasks'> {}
 

@@ -6,7 +6,7 @@
  * take it from the disks' reserve. So may all pages of a mapping, because the program has already written them.
  */
 import type { OperatingError } from '../../../base/errors.js';
-import { COMMIT_INLINE_BYTES_MAX } from '../../../base/limits.js';
+import { COMMIT_INLINE_BYTES_MAX, MiB } from '../../../base/limits.js';
 import type { ByteRange } from '../../../data/storage/api/storage.js';
 import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
@@ -14,17 +14,19 @@ import type { RoomUse } from '../content/space.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import type { WriteBuffer } from '../inodes/write-buffer.js';
-import {
-  MAPPING_QUOTA_RESERVE_BYTES,
-  PACK_EXTENT_BYTES_MIN,
-  RANGE_INDEX_BYTES,
-  REPLACEMENT_BYTES_MAX,
-} from '../limits.js';
+import { PACK_EXTENT_BYTES_MIN, REPLACEMENT_BYTES_MAX } from '../limits.js';
 import { NO_ROOM } from '../transactions/claims.js';
 import { preallocatedOverlap } from '../transactions/preallocations.js';
 import type { QuotaCount } from '../transactions/quotas.js';
 import { estimateHoleBytes, findHoles, totalRangeBytes } from './holes.js';
 import type { RoomAttempt, PoolRoom } from './room.js';
+
+/** What one range of a write buffer adds to the log: its extent, the rest of one that it splits, and their usage. */
+const RANGE_INDEX_BYTES = 256;
+/**
+ * Pages of mappings may exceed a quota by this much. It is four times what the kernel keeps dirty for root's mounts.
+ */
+export const MAPPING_QUOTA_RESERVE_BYTES = 64 * MiB;
 
 /** What a write adds to a file. */
 export interface WriteCost {

@@ -31,9 +31,16 @@ import type { ActiveInode } from '../inodes/active-inode.js';
 import { withWriteBuffer } from '../inodes/active-inode.js';
 import { abortWriteBack, dropStagedBlobs } from '../content/staged-blobs.js';
 import type { UnsavedFiles } from '../inodes/unsaved.js';
-import { SYNC_GATHER_MS_MAX, YIELD_EXTENTS } from '../limits.js';
 import { CommitPlanner, type Prepared } from './commit-plan.js';
 import type { WriteBack } from './write-back.js';
+
+/**
+ * The longest time for which the `fsync` of a large write waits for other large writes. Six rotating disks need that
+ * long for the windows that eight writers hold.
+ */
+export const SYNC_GATHER_MS_MAX = 500;
+/** A commit yields after this many extents. Each costs one index read and up to three rows. */
+const YIELD_EXTENTS = 64;
 
 /** The position at which the next step of a commit continues. */
 interface Cursor {

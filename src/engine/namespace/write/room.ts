@@ -8,8 +8,10 @@ import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js'
 import type { RoomUse } from '../content/space.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
-import { OVERWRITE_ROOM_KEPT_BYTES } from '../limits.js';
+import { REPLACEMENT_BYTES_MAX } from '../limits.js';
 
+/** Empty files may take the overwrites' share of the reserve, except for this much. */
+const OVERWRITE_ROOM_KEPT_BYTES = 2 * REPLACEMENT_BYTES_MAX;
 /**
  * A caller gives up after this many rounds of reclaiming that leave it no better off, while others succeed. Programs
  * that overwrite their files on a full pool free something in every round.

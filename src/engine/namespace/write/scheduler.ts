@@ -10,12 +10,13 @@ import type { MemoryBudget } from '../inodes/budget.js';
 import type { Committer } from './commits.js';
 import type { WriteBuffer } from '../inodes/write-buffer.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
-import { COMMITS_IN_FLIGHT_MAX } from '../limits.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { Preallocations } from '../transactions/preallocations.js';
 import type { WriteBack } from './write-back.js';
 import type { NamespaceSettings } from '../api/namespace.js';
 
+/** The concurrent commits caused by memory or time, and those of each pool-wide sync. Each may hold a gather buffer. */
+const COMMITS_IN_FLIGHT_MAX = 4;
 /**
  * The scheduler yields after this time. Commits of small files finish synchronously and would otherwise block the event
  * loop.

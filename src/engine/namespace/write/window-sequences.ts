@@ -6,7 +6,17 @@
  */
 import { STORES_IN_FLIGHT_MAX } from '../../../base/limits.js';
 import type { WriteBuffer } from '../inodes/write-buffer.js';
-import { WRITE_HELD_WINDOWS_MAX, WRITE_SEQUENCE_WINDOWS } from '../limits.js';
+
+/**
+ * While several files are written, each is stored in sequences of this many windows. One commit interval seldom
+ * collects more.
+ */
+export const WRITE_SEQUENCE_WINDOWS = 6;
+/**
+ * The windows of all files that may be held while the disks run out of work. Without this bound, files that grow at the
+ * same rate would all be due at once, and the disks would be idle until then.
+ */
+export const WRITE_HELD_WINDOWS_MAX = 3;
 
 /** Begins the store of a window. The promise resolves when the store has ended. */
 type StartStore = () => Promise<void>;

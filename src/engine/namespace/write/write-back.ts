@@ -29,10 +29,13 @@ import type { GivenTimes, ActiveInode } from '../inodes/active-inode.js';
 import { abortWriteBack, stageBlob } from '../content/staged-blobs.js';
 import { WriteLosses } from '../api/write-losses.js';
 import type { UnsavedFiles } from '../inodes/unsaved.js';
-import { FILE_BYTES_MAX, WRITE_BUFFER_RANGES_MAX } from '../limits.js';
+import { FILE_BYTES_MAX } from '../limits.js';
 import { Admission, type WriteCost } from './admission.js';
 import { estimateHoleBytes } from './holes.js';
 import { PoolRoom } from './room.js';
+
+/** A write buffer with more separate ranges is committed early. This bounds its map and the rows of one commit. */
+const WRITE_BUFFER_RANGES_MAX = 4096;
 
 export interface WriteBackOptions extends Pick<
   CoreDependencies,

@@ -22,11 +22,13 @@ import { readMetadata } from '../metadata.js';
 import { findVersion } from '../version-store.js';
 import type { KeyEvent, KeyVersion } from '../../namespace/transactions/key-reports.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
-import { EVENT_METADATA_BYTES_MAX } from './limits.js';
 import type { QueueChange } from './queues.js';
 import { admits } from './rules.js';
 import { orElse } from '../../../base/errors.js';
 import { ignoreAsUnknown } from '../../../base/expected-errors.js';
+
+/** The most metadata that an event carries. S3 allows 2 KiB of user metadata. Only the mount can write more. */
+const EVENT_METADATA_BYTES_MAX = 3072;
 
 /** A subscriber to the events of one bucket, or of all. */
 export interface Listener {

@@ -25,7 +25,6 @@ import type { KeyReports } from '../../namespace/transactions/key-reports.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { Emitter, type Listener, readReplication } from './emitter.js';
 import { raiseFileEvents } from './file-events.js';
-import { LISTENERS_MAX, STEP_EVENTS, SWEEP_MS, UPGRADE_POLL_MS } from './limits.js';
 import { QueueChange, Queues } from './queues.js';
 import { checkedNotification, checkedReplication, rulesForScan } from './rules.js';
 import { TargetQueues } from './target-queues.js';
@@ -34,6 +33,18 @@ import { WrittenFiles } from './written-files.js';
 import type { FileRequester } from '../../namespace/api/access-settings.js';
 import { committedRows } from '../file-access.js';
 import type { AccountView } from '../../namespace/api/accounts.js';
+
+/** The most listeners for the events of a pool. Each listener holds a connection and a buffer. */
+const LISTENERS_MAX = 256;
+/** A closed file gets its event within this time. Files that are closed meanwhile share one transaction. */
+export const SWEEP_MS = 50;
+/**
+ * A transaction of the sweep raises events for this many keys, divided by the number of targets. The longest event has
+ * 5 KiB.
+ */
+export const STEP_EVENTS = 100;
+/** During a rolling upgrade, a partition asks this often whether all nodes know the feature `event-metadata`. */
+const UPGRADE_POLL_MS = 60_000;
 
 export interface PoolOutboxOptions extends Pick<
   NamespaceDependencies,

@@ -13,7 +13,13 @@ import {
   readOutboxRules,
   type TargetRow,
 } from '../../namespace/api/outbox.js';
-import { RULE_ID_CHARS_MAX, RULES_MAX } from './limits.js';
+
+/**
+ * The most notification rules of a bucket, and likewise its replication rules. Every change is matched against all
+ * rules of its bucket. This is the limit of Amazon S3 for notifications.
+ */
+const RULES_MAX = 100;
+const RULE_ID_CHARS_MAX = 255;
 
 /** Returns true if a bucket may use a target. */
 export function admits({ buckets }: TargetRow, bucket: Bucket): boolean {

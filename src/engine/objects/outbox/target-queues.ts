@@ -20,7 +20,6 @@ import {
 } from '../../../metadata/index/schema/outbox-rows.js';
 import { toMs } from '../../namespace/api/locks.js';
 import type { Bucket, VersionId } from '../../namespace/api/object-store.js';
-import { FROZEN_POLL_MS } from '../limits.js';
 import { olderVersion } from '../history.js';
 import { toBytes, toText } from '../keys.js';
 import type { ObjectChanges } from '../object-changes.js';
@@ -29,6 +28,9 @@ import type { MetadataStore } from '../../namespace/transactions/metadata-store.
 import { NOT_REPLICATED, readReplication } from './emitter.js';
 import { TARGETS_MAX } from './limits.js';
 import { type Queue, QueueChange, type Queues } from './queues.js';
+
+/** A move and a copy to a replication target look this often whether the other has finished with a key. */
+const FROZEN_POLL_MS = 20;
 
 export interface TargetQueuesOptions {
   readonly metadataStore: MetadataStore;

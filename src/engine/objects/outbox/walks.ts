@@ -25,7 +25,11 @@ import { pastPrefix } from '../keys.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import type { Emitter } from './emitter.js';
-import { PATH_BYTES_MAX, WALKS_MAX } from './limits.js';
+
+/** The moved directories whose keys still need events. The events of further moves count as dropped. */
+const WALKS_MAX = 10_000;
+/** No key lies below a longer path in a bucket, not even an escaped one. It bounds the row of a walk. */
+const PATH_BYTES_MAX = 4096;
 
 export interface WalksOptions {
   readonly metadataStore: MetadataStore;

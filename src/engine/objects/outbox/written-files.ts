@@ -17,9 +17,13 @@ import { pathToObjectKey, type BucketPath, findBucketPath } from '../key-places.
 import { findEntryName } from '../../namespace/transactions/entry-names.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import type { Emitter } from './emitter.js';
-import { LINKED_FILES_MAX, QUIET_MS } from './limits.js';
 import type { Walks, WalksOptions } from './walks.js';
 import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
+
+/** A file that stays open gets its event once it has not changed for this long. */
+export const QUIET_MS = 60_000;
+/** The files with hard links whose names one walk searches. */
+const LINKED_FILES_MAX = 1024;
 
 interface Written {
   readonly atMs: number;

@@ -22,7 +22,7 @@ import type {
   BlobLoss,
 } from '../../namespace/api/loans.js';
 import { abortWriteBack } from '../../namespace/content/staged-blobs.js';
-import { LOAN_ROUND_MS, LOAN_STEP_BLOBS, LOAN_POLL_MS } from '../limits.js';
+import { LOAN_STEP_BLOBS, LOAN_POLL_MS } from '../limits.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { Borrower } from './borrower.js';
 import { Lender } from './lender.js';
@@ -35,6 +35,9 @@ import { SharedSpace } from './shared-space.js';
 import { SharedUses } from './shared-uses.js';
 import type { Loan } from '../../../base/data/location.js';
 import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
+
+/** How often a partition returns unused loans. It only delays the freeing of space. */
+const LOAN_ROUND_MS = 1000;
 
 export class PoolLoans implements Loans {
   readonly service: LoanService;

@@ -3,8 +3,13 @@
  * (I18).
  */
 import { orElse } from '../../../base/errors.js';
-import { RECLAIM_ELSEWHERE_PAUSE_MS } from '../limits.js';
 import type { LoanPeerLink, LoanDependencies } from './dependencies.js';
+
+/**
+ * After the other partitions had no space to reclaim, writes to a full cluster fail for this long without asking them
+ * again.
+ */
+const RECLAIM_ELSEWHERE_PAUSE_MS = 1000;
 
 export class SharedSpace {
   #notBeforeMs = -Infinity;

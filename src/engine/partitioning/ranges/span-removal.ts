@@ -7,7 +7,6 @@ import { replicationKey } from '../../../metadata/index/schema/outbox-rows.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
-import { MOVE_REMOVALS } from '../limits.js';
 import { deleteVersion } from '../../objects/history.js';
 import { walk } from '../../objects/key-lookup.js';
 import { escapedKeyPath } from '../../objects/keys.js';
@@ -17,6 +16,9 @@ import { MirrorLinks } from '../../history/mirrors/mirror-links.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { moveStep, type RangeDependencies } from './dependencies.js';
 import { SpanRows } from './span-rows.js';
+
+/** The files that one transaction removes after they have moved. */
+const MOVE_REMOVALS = 64;
 
 type Removal = (change: MetadataTransaction) => unknown;
 

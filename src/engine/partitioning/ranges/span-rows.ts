@@ -3,7 +3,7 @@
  * its path would have.
  */
 import { holds, KEYS_END, type KeySpan } from '../../../base/data/bucket-layout.js';
-import { CHANGE_STEP_ROWS, KEY_BYTES_MAX } from '../../../base/limits.js';
+import { CHANGE_STEP_ROWS, KEY_BYTES_MAX, MiB } from '../../../base/limits.js';
 import type { IndexRange, Row } from '../../../metadata/index/api/index-store.js';
 import { startKey } from '../../../metadata/index/kv/keys.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
@@ -14,9 +14,17 @@ import { TABLES } from '../../../metadata/index/schema/tables.js';
 import { decodeVersion, type VersionRow } from '../../../metadata/index/schema/version-rows.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
-import { MIDDLE_SAMPLES, MOVE_UPLOAD_WEIGHT, MOVE_WEIGHT_BYTES } from '../limits.js';
 import { KeyWalker, type WalkedKey } from '../../objects/key-walker.js';
 import type { RangeDependencies } from './dependencies.js';
+
+/**
+ * In the size of a step of a move, this much data, which has four extents, counts like a file. An upload counts like
+ * many files.
+ */
+const MOVE_WEIGHT_BYTES = 32 * MiB;
+const MOVE_UPLOAD_WEIGHT = 20;
+/** The middle of a range is found among this many evenly spaced keys, or at least half as many. */
+const MIDDLE_SAMPLES = 1024;
 
 interface Keyed {
   readonly key: string;

@@ -17,7 +17,6 @@ import { inodeStorageClass, conversionKey } from '../../../metadata/index/schema
 import { extentKey, parseNumberKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import type { PoolSpace } from '../../namespace/content/space.js';
 import { CONVERT_EXTENTS_MAX, CONVERT_SCAN_ROWS, PACK_BYTES_MAX, PACK_EXTENTS_MAX } from '../../namespace/limits.js';
-import { CONVERT_FREE_SHARE } from '../limits.js';
 import { queuedConversion } from '../../namespace/transactions/class-watch.js';
 import {
   BlobRewriter,
@@ -33,6 +32,12 @@ import {
   unchangedUsers,
   type BlobUser,
 } from '../../namespace/packing/blob-users.js';
+
+/**
+ * A conversion stops when less than this share of a class's capacity is free, so that it does not take the last room
+ * from writers.
+ */
+const CONVERT_FREE_SHARE = 0.02;
 
 export interface ConverterOptions extends RewriterOptions {
   readonly space: PoolSpace;

@@ -10,11 +10,14 @@ import { chunkHashKey } from '../../../metadata/index/schema/dedup-rows.js';
 import { parseExtentKey } from '../../../metadata/index/schema/tables.js';
 import { readExtentsBackwards } from '../../namespace/content/content.js';
 import { slices, type OffsetSpan } from '../../namespace/content/saved-ranges.js';
-import { DEDUP_CACHE_MAX, DEDUP_READ_FACTOR_MAX } from '../limits.js';
+import { DEDUP_CACHE_MAX } from '../limits.js';
 import { DEDUP_CHUNKS_PER_BLOB, FRAGMENTS_MIN } from '../../namespace/limits.js';
 import type { BlobUser } from '../../namespace/packing/blob-users.js';
 import type { ChunkPart } from './hash-table.js';
 import { readBlob, type DedupDependencies } from './dependencies.js';
+
+/** A part of a chunk is skipped if hashing the whole chunk would read more than this many times its size. */
+const DEDUP_READ_FACTOR_MAX = 64;
 
 /** An extent that this run may deduplicate. */
 export interface EligibleUser {

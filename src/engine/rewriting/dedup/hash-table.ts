@@ -16,10 +16,12 @@ import {
 import { blobKey, parseBlobKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import { decodeNumber, encodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import type { Row } from '../../../metadata/index/api/index-store.js';
-import { DEDUP_STALE_SHARE } from '../limits.js';
 import { FRAGMENTS_MIN } from '../../namespace/limits.js';
 import { withDuplicate } from './copies.js';
 import type { DedupDependencies } from './dependencies.js';
+
+/** The table of hashes is swept when this share of the examined blobs is gone. */
+const DEDUP_STALE_SHARE = 0.25;
 
 /** A part of the chunk whose row has this key. */
 export interface ChunkPart extends DuplicateRange {

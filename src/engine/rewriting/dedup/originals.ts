@@ -6,12 +6,15 @@ import { orElse } from '../../../base/errors.js';
 import type { DuplicateRange } from '../../../metadata/index/schema/dedup-rows.js';
 import { blobKey, endangeredKey } from '../../../metadata/index/schema/tables.js';
 import { countOwnBlobUses } from '../../namespace/content/kept-blobs.js';
-import { DEDUP_CACHE_MAX, DEDUP_VERIFIED_MS } from '../limits.js';
+import { DEDUP_CACHE_MAX } from '../limits.js';
 import { DEDUP_REFERENCES_MAX } from '../../namespace/limits.js';
 import { findBlobLocation } from '../../namespace/packing/blob-users.js';
 import { endangeredShards } from '../../namespace/transactions/locations.js';
 import { storedSpan } from './copies.js';
 import { readBlob, type DedupDependencies, type DedupRun } from './dependencies.js';
+
+/** The shards of a blob are verified again after this time, before more data shares it. */
+export const DEDUP_VERIFIED_MS = 600_000;
 
 export class Originals {
   /** When all shards of a blob were last found intact. */

@@ -7,9 +7,10 @@ import { Buffer } from 'node:buffer';
 import { assert } from '../../../base/assert.js';
 import type { BlobId } from '../../../base/data/ids.js';
 import { blobContentBytes, type Location } from '../../../base/data/location.js';
+import { MiB } from '../../../base/limits.js';
 import { FINISHED, type DuplicateRange } from '../../../metadata/index/schema/dedup-rows.js';
 import { bytesOfSpans, type OffsetSpan } from '../../namespace/content/saved-ranges.js';
-import { DEDUP_SHARE_MIN, DEDUP_WAITING_BYTES_MAX } from '../limits.js';
+import { DEDUP_SHARE_MIN } from '../limits.js';
 import { PACK_BYTES_MAX, PACK_EXTENTS_MAX } from '../../namespace/limits.js';
 import { BlobRewriter, type Moved } from '../../namespace/packing/blob-rewriter.js';
 import { countReferences, unchangedUsers, type BlobUser } from '../../namespace/packing/blob-users.js';
@@ -17,6 +18,12 @@ import { sliceCopies, inOrder, storedSpan } from './copies.js';
 import type { ChunkPart, HashTable } from './hash-table.js';
 import type { Originals } from './originals.js';
 import { usersLeft, type DedupDependencies, type DedupRun } from './dependencies.js';
+
+/**
+ * The size of the blobs that wait for the pack of their unique data. The longer they wait, the more of their extents
+ * change.
+ */
+const DEDUP_WAITING_BYTES_MAX = 64 * MiB;
 
 /** The plan for replacing one blob that holds duplicates. */
 export interface Replacement {

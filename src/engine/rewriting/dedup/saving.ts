@@ -7,9 +7,11 @@ import { blobContentBytes } from '../../../base/data/location.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
 import { referencesKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import { CONVERT_SCAN_ROWS } from '../../namespace/limits.js';
-import { DEDUP_COUNTED_BLOBS_MAX } from '../limits.js';
 import { tryDecodeBlobExtent, findBlobLocation, countReferences } from '../../namespace/packing/blob-users.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
+
+/** The shared blobs that are counted at one time for the saving, at about 100 bytes each. */
+const DEDUP_COUNTED_BLOBS_MAX = 65_536;
 
 interface Counted {
   readonly references: number;

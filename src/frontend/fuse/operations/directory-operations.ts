@@ -5,8 +5,8 @@
  */
 import { Buffer } from 'node:buffer';
 import { withFinally, when, type Awaitable } from '../../../base/async/awaitable.js';
+import { KiB } from '../../../base/limits.js';
 import type { DirectoryEntry } from '../../../engine/namespace/api/namespace.js';
-import { FUSE_READDIR_BYTES_MAX } from '../../limits.js';
 import type { FuseContext, FuseOperation } from './context.js';
 import { decodeListingOffset, encodeListingOffset } from './listing-offsets.js';
 import { decodeFsync, decodeRead } from '../wire/decode.js';
@@ -14,6 +14,8 @@ import { direntBytes, encodeReaddirEntry, encodeOpen } from '../wire/encode.js';
 import { Opcode, OPEN_OUT_BYTES } from '../wire/protocol.js';
 import type { FuseRequest } from '../wire/request.js';
 
+/** The largest reply to a directory listing. Most programs pass a 32 KiB buffer to getdents(2). */
+const FUSE_READDIR_BYTES_MAX = 64 * KiB;
 /** Buffers kept for the next listing. */
 const SPARE_BUFFERS_MAX = 4;
 

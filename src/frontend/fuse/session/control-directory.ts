@@ -12,8 +12,10 @@ import type { Time } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
 import type { Attributes, DirectoryEntry, OpenHandle, Ino } from '../../../engine/namespace/api/namespace.js';
-import { CONTROL_HANDLES_MAX } from '../../limits.js';
 import { CONTROL_INO, isSnapshotInode, SNAPSHOTS_INO, SNAPSHOTS_NAME } from './snapshot-directory.js';
+
+/** The most files of `/.ostraka` that may be open at once. Each open file keeps its text in memory. */
+export const CONTROL_HANDLES_MAX = 256;
 
 /** A file of the directory. */
 export interface ControlFile {

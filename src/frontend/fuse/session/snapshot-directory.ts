@@ -33,8 +33,9 @@ import type {
   Ino,
 } from '../../../engine/namespace/api/namespace.js';
 import type { Snapshot, SnapshotStore, SnapshotTree } from '../../../engine/namespace/api/snapshots.js';
-import { SNAPSHOT_TREES_MAX } from '../../limits.js';
 
+/** The snapshots that a mount can read at the same time without losing their caches, which take up to 4 MiB each. */
+const SNAPSHOT_TREES_MAX = 4;
 /** The inode number of `/.ostraka`, which no pool reaches. Its files have the following numbers. */
 export const CONTROL_INO = 2 ** 52;
 export const SLOT_INODES = 2 ** 38;

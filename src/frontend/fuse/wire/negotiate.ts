@@ -2,12 +2,20 @@
  * Negotiates the protocol version and flags for INIT. These are pure functions. ../README.md gives the reason for each
  * flag.
  */
-import { FUSE_IO_BYTES_MAX } from '../../../base/limits.js';
-import { FUSE_BACKGROUND_CACHE_BYTES, FUSE_BACKGROUND_LARGE_MAX, FUSE_BACKGROUND_MAX } from '../../limits.js';
+import { FUSE_IO_BYTES_MAX, MiB } from '../../../base/limits.js';
+import { FUSE_BACKGROUND_MAX } from '../../limits.js';
 import type { InitIn } from './decode.js';
 import type { InitOut } from './encode.js';
 import { deriveKernelFeatures, type KernelFeatures } from './kernel-features.js';
 import { FUSE_MAJOR, FUSE_MINOR_MAX, FUSE_MINOR_MIN, InitFlag, type InitFlagName, PAGE_BYTES } from './protocol.js';
+
+/**
+ * A larger read cache allows one request for each FUSE_BACKGROUND_CACHE_BYTES, up to this many. A stream has up to
+ * eight in flight. With too few, the kernel drops the pages of its read-ahead and allocates them again, which doubles a
+ * reader's processor time.
+ */
+const FUSE_BACKGROUND_LARGE_MAX = 96;
+const FUSE_BACKGROUND_CACHE_BYTES = 4 * MiB;
 
 /** The outcome of a successful negotiation. */
 export interface Negotiated {

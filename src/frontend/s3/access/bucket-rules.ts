@@ -5,6 +5,7 @@
 import { LRUCache } from 'lru-cache';
 import * as v from 'valibot';
 import { asOperatingError } from '../../../base/errors.js';
+import { MiB } from '../../../base/limits.js';
 import { MIGRATION_SETTING } from '../../../engine/namespace/api/migration-marks.js';
 import type { Bucket } from '../../../engine/namespace/api/object-store.js';
 import { ACCESS_SETTINGS, keepsOldPublicAcls } from '../../../engine/namespace/api/access-settings.js';
@@ -13,8 +14,12 @@ import type { S3ServerOptions } from '../api/server.js';
 import { parsePolicy, type Policy } from '../policy/document.js';
 import { isPublic } from '../policy/public.js';
 import { decodeBucketAcl, isPublicGrant, PRIVATE_ACL, type S3Acl } from './acl.js';
-import { BUCKET_RULES_CHARS_KEPT } from './limits.js';
 
+/**
+ * The text of the bucket settings whose parsed form is kept. A parsed policy takes about ten times the memory of its
+ * text.
+ */
+const BUCKET_RULES_CHARS_KEPT = 2 * MiB;
 /** The values of a bucket's Object Ownership. */
 export const OWNERSHIPS = ['BucketOwnerEnforced', 'BucketOwnerPreferred', 'ObjectWriter'] as const;
 type Ownership = (typeof OWNERSHIPS)[number];

@@ -1,12 +1,15 @@
 /** Finds and parses the policies that apply to the signer of a request. */
 import { LRUCache } from 'lru-cache';
 import { asOperatingError } from '../../../base/errors.js';
+import { KiB } from '../../../base/limits.js';
 import type { Role, StoredPolicy, User } from '../../../engine/namespace/api/accounts.js';
 import type { ServedAccounts } from '../api/store.js';
 import type { SignerIdentity } from '../api/caller.js';
 import { BUILT_IN_POLICIES } from '../policy/built-in.js';
 import { parsePolicy, type Policy } from '../policy/document.js';
-import { SESSION_POLICY_CHARS_KEPT } from './limits.js';
+
+/** The text of the session policies whose parsed form is kept. */
+const SESSION_POLICY_CHARS_KEPT = 512 * KiB;
 
 export interface NamedPolicy {
   readonly name: string;

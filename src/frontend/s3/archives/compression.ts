@@ -8,10 +8,13 @@ import type { Clock } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
 import { asOperatingError } from '../../../base/errors.js';
+import { KiB } from '../../../base/limits.js';
 import { archiveTooLarge, unreadableArchive } from './errors.js';
-import { ARCHIVE_BYTES_MAX, ARCHIVES_BYTES_MAX, DECOMPRESSION_STEP_BYTES } from './limits.js';
+import { ARCHIVE_BYTES_MAX, ARCHIVES_BYTES_MAX } from './limits.js';
 import { decodeS2 } from './s2.js';
 
+/** The input that a decompressor gets between two yields to the event loop. bzip2 needs milliseconds for it. */
+const DECOMPRESSION_STEP_BYTES = 16 * KiB;
 /** The code of a `CompressError` for output beyond `maxOutput`. */
 const SIZE_LIMIT = 9;
 

@@ -7,8 +7,10 @@ import { Buffer } from 'node:buffer';
 import { crc32c } from '../../../base/data/store-protocol.js';
 import { MiB } from '../../../base/limits.js';
 import { unreadableArchive } from './errors.js';
-import { S2_CHUNKS_MAX } from './limits.js';
+import { ARCHIVE_BYTES_MAX } from './limits.js';
 
+/** The chunks of S2 or Snappy, which may be empty. That is two for each block of the largest archive. */
+const S2_CHUNKS_MAX = (2 * ARCHIVE_BYTES_MAX) / 512;
 const BLOCK_BYTES_MAX = 4 * MiB;
 const CHECKSUM_MASK = 0xa282ead8;
 

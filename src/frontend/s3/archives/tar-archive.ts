@@ -6,17 +6,22 @@ import type { Buffer } from 'node:buffer';
 import { Header } from 'tar/core/raw';
 import type { Clock } from '../../../base/async/clock.js';
 import { crashOnBug } from '../../../base/errors.js';
-import { MiB } from '../../../base/limits.js';
+import { MiB, KiB } from '../../../base/limits.js';
 import { unreadableArchive } from './errors.js';
-import {
-  ARCHIVE_RECORDS_MAX,
-  CONTENTS_BYTES_MAX,
-  ENTRY_EXTENSIONS_MAX,
-  EXTENDED_HEADER_BYTES_MAX,
-  HEADER_STEP_BYTES,
-  PATH_BYTES_MAX,
-} from './limits.js';
+import { ARCHIVE_BYTES_MAX } from './limits.js';
 
+/** The headers that are parsed between two yields to the event loop, which take a few milliseconds. */
+const HEADER_STEP_BYTES = 128 * KiB;
+/** The extended headers of one entry. That is far more than a key and the headers of a PUT can have. */
+const EXTENDED_HEADER_BYTES_MAX = 256 * KiB;
+/** An entry needs at most four: a global one, its own, and those for a long path and a long link. */
+const ENTRY_EXTENSIONS_MAX = 8;
+/** Decoding these PAX records takes about a second. They suffice for 20 in each entry of the largest archive. */
+const ARCHIVE_RECORDS_MAX = 1_000_000;
+/** No file system has a longer path. A shorter one that is too long for a key costs only its entry. */
+const PATH_BYTES_MAX = 4096;
+/** The objects of one archive. Each hard link of 512 bytes becomes a copy of its target. */
+const CONTENTS_BYTES_MAX = 4 * ARCHIVE_BYTES_MAX;
 const BLOCK_BYTES = 512;
 const FILE_TYPES = ['File', 'OldFile', 'ContiguousFile'];
 /** The headers that describe the next entry or the whole archive. */

@@ -9,12 +9,7 @@ import { isoTime } from '../../../base/values/moment.js';
 import { percentEncode, percentEncodePath } from '../../../base/values/percent-encoding.js';
 import type { SignerIdentity, Signature } from '../api/caller.js';
 import { S3Error } from '../protocol/errors.js';
-import {
-  CLOCK_SKEW_SECONDS_MAX,
-  PRESIGNED_SECONDS_MAX,
-  REGION_CHARS_MAX,
-  SIGNING_KEYS_KEPT,
-} from '../protocol/limits.js';
+import { CLOCK_SKEW_SECONDS_MAX, PRESIGNED_SECONDS_MAX } from '../protocol/limits.js';
 import { type RequestUri } from '../protocol/request-uri.js';
 import {
   expiredRequestError,
@@ -29,6 +24,11 @@ import {
 } from './credentials.js';
 import type { Keyring } from './keyring.js';
 import type { ChunkSigning } from '../api/direct.js';
+
+/** The signing keys that are kept. There is one for each access key and day. */
+const SIGNING_KEYS_KEPT = 1024;
+/** The region of a signature if any is accepted. It is part of the name under which a signing key is kept. */
+const REGION_CHARS_MAX = 256;
 
 /** The parameters of a presigned URL's signature. */
 export const V4_PARAMETERS = [

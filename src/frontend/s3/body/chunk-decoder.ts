@@ -7,8 +7,13 @@
  *     CRLF
  */
 import type { Buffer } from 'node:buffer';
+import { KiB } from '../../../base/limits.js';
 import { S3Error } from '../protocol/errors.js';
-import { CHUNK_LINE_BYTES_MAX, TRAILER_BYTES_MAX } from '../protocol/limits.js';
+
+/** The longest header line of an `aws-chunked` chunk. A signed one has about 90 bytes. */
+const CHUNK_LINE_BYTES_MAX = 256;
+/** The longest trailer of an `aws-chunked` body. A checksum and a signature need about 170 bytes. */
+const TRAILER_BYTES_MAX = 1 * KiB;
 
 /** The end of a chunk. The signature is empty in an unsigned body. */
 export interface ChunkEnd {

@@ -4,12 +4,12 @@
 import { Buffer } from 'node:buffer';
 import { assert } from '../../../base/assert.js';
 import type { Clock } from '../../../base/async/clock.js';
+import { MiB } from '../../../base/limits.js';
 import type { Body, ChecksumAlgorithm, Digests } from '../api/exchange.js';
 import type { ChunkSignatures } from '../auth/signature-v4.js';
 import { hexToBase64, type Algorithm, type DigestValues } from '../hashing/digest-set.js';
 import { buildDigests, type Hasher, type HashStream } from '../hashing/hasher.js';
 import { S3Error } from '../protocol/errors.js';
-import { BODY_YIELD_PIECES, BUFFERED_BYTES_MAX } from '../protocol/limits.js';
 import { ChunkDecoder } from './chunk-decoder.js';
 import {
   parseChecksumClaim,
@@ -19,6 +19,13 @@ import {
   type ChecksumClaim,
   type Framing,
 } from './claims.js';
+
+/** The most bytes of XML that all requests together may have received and not yet handed to their operations. */
+export const BUFFERED_BYTES_MAX = 32 * MiB;
+/**
+ * A body lets other work run after this many pieces, since one read from a socket can hold thousands of tiny chunks.
+ */
+const BODY_YIELD_PIECES = 256;
 
 /** The bytes of a body as they arrive. */
 export interface BodySource {

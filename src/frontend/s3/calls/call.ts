@@ -1,5 +1,6 @@
 /** What every operation receives, and the readers of its arguments. */
 import type { Clock, Random } from '../../../base/async/clock.js';
+import { KiB } from '../../../base/limits.js';
 import type { Bucket, MetadataCheck } from '../../../engine/namespace/api/object-store.js';
 import type { Authoriser } from '../access/authoriser.js';
 import type { Stored } from '../access/request.js';
@@ -9,7 +10,12 @@ import type { OtherPartitions, SourceStore } from '../api/partition.js';
 import type { ServedStore } from '../api/store.js';
 import { S3Error } from '../protocol/errors.js';
 import { readXml, type XmlElement } from '../protocol/xml.js';
-import { PAGE_ITEMS_MAX, SETTING_XML_BYTES_MAX } from './limits.js';
+import { PAGE_ITEMS_MAX } from './limits.js';
+
+/**
+ * A document with tags or grants. Fifty tags of the greatest length take less, even if every character is a reference.
+ */
+const SETTING_XML_BYTES_MAX = 192 * KiB;
 
 /** The services that all operations of a server share. */
 export interface S3Context {

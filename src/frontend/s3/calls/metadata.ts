@@ -1,10 +1,18 @@
 /** Converts between the headers of an object and its stored metadata. */
 import { posix } from 'node:path';
 import { lookup } from 'mime-types';
+import { KiB } from '../../../base/limits.js';
 import type { Metadata, ObjectInfo } from '../../../engine/namespace/api/object-store.js';
-import { CONTENT_HEADERS_BYTES_MAX, USER_METADATA_BYTES_MAX } from './limits.js';
 import { S3Error } from '../protocol/errors.js';
 import { objectTags, TAGS, tagsOfHeader } from '../protocol/tags.js';
+
+/** The names (without `x-amz-meta-`) and values of an object's user metadata. */
+const USER_METADATA_BYTES_MAX = 2 * KiB;
+/**
+ * The values of an object's content headers. With the user metadata they fit in the 16 KiB of headers that clients
+ * accept.
+ */
+const CONTENT_HEADERS_BYTES_MAX = 6 * KiB;
 
 /** The standard headers that are kept with an object. Each is stored under its own name. */
 export const CONTENT_HEADERS = [

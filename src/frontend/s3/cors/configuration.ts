@@ -1,12 +1,16 @@
 /** PutBucketCors, GetBucketCors and DeleteBucketCors. */
 import type { Clock } from '../../../base/async/clock.js';
+import { KiB } from '../../../base/limits.js';
 import type { Bucket } from '../../../engine/namespace/api/object-store.js';
 import type { ServedStore } from '../api/store.js';
 import type { S3Request, S3Response } from '../api/exchange.js';
 import { S3Error } from '../protocol/errors.js';
-import { CORS_RULES_MAX, CORS_XML_BYTES_MAX } from '../protocol/limits.js';
 import { element, group, readXml, xmlDocument, type XmlElement } from '../protocol/xml.js';
 import { CORS_SETTING, readCorsRules, type CorsRule } from './rules.js';
+
+/** A bucket's CORS configuration, as on AWS. */
+const CORS_XML_BYTES_MAX = 64 * KiB;
+const CORS_RULES_MAX = 100;
 
 interface CorsCall {
   readonly store: ServedStore;

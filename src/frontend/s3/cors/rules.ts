@@ -4,8 +4,9 @@ import { type Infer, texts } from '../../../base/data/schemas.js';
 import type { Bucket } from '../../../engine/namespace/api/object-store.js';
 import type { Compat, S3Response } from '../api/exchange.js';
 import { S3Error } from '../protocol/errors.js';
-import { PREFLIGHT_HEADERS_MAX } from '../protocol/limits.js';
 
+/** The header names in a preflight request. Each is compared with every allowed header of the bucket. */
+const PREFLIGHT_HEADERS_MAX = 128;
 /** The name of the bucket's setting. It holds the rules as a JSON array. */
 export const CORS_SETTING = 'cors';
 

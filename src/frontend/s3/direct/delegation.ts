@@ -5,6 +5,7 @@
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
 import { isErrno, refuse } from '../../../base/errors.js';
+import { MiB } from '../../../base/limits.js';
 import type { Draft, ObjectReader } from '../../../engine/namespace/api/object-store.js';
 import type { PinnedRange } from '../../../data/storage/api/direct.js';
 import type { DirectOffer } from '../api/direct.js';
@@ -13,7 +14,6 @@ import { sealedSize } from '../encryption/content.js';
 import type { CustomerKey } from '../encryption/customer-key.js';
 import { S3Error } from '../protocol/errors.js';
 import type { WorkerChannel } from '../remote/channel.js';
-import { DIRECT_BYTES_MIN } from './limits.js';
 import {
   channelOver,
   type DownloadCalls,
@@ -22,6 +22,12 @@ import {
   type UploadCalls,
   type UploadJob,
 } from './protocol.js';
+
+/**
+ * The smallest body that is transferred directly. A smaller body passes through the leader, which needs fewer round
+ * trips and has a read cache. Every part but the last is larger.
+ */
+export const DIRECT_BYTES_MIN = 4 * MiB;
 
 interface Call {
   readonly request: S3Request;

@@ -5,14 +5,17 @@
 import type { Duplex } from 'node:stream';
 import type { Clock } from '../../../base/async/clock.js';
 import { MessageStream } from '../../../base/async/message-stream.js';
+import { BLOB_BYTES_MAX, MiB } from '../../../base/limits.js';
 import type { ObjectInfo } from '../../../engine/namespace/api/object-store.js';
 import type { BlobSender, DirectSpan } from '../../../data/storage/api/direct.js';
 import type { ChunkSigning } from '../api/direct.js';
 import type { ChecksumAlgorithm, Digests } from '../api/exchange.js';
 import type { KeySource } from '../encryption/customer-key.js';
 import { WorkerChannel, type Methods } from '../remote/channel.js';
-import { MESSAGE_BYTES_MAX } from './limits.js';
 import { ignoreDisconnect } from '../../../base/expected-errors.js';
+
+/** One message can hold the answers to several calls for such pieces. */
+const MESSAGE_BYTES_MAX = BLOB_BYTES_MAX + 1 * MiB;
 
 /** What a transfer worker needs to receive, verify and encrypt the body of an upload. */
 export interface UploadJob {

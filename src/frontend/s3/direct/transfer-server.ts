@@ -9,9 +9,11 @@ import { DraftBuffers } from '../../../engine/objects/draft-buffers.js';
 import { DirectStores, type DirectStoresOptions } from '../../../data/storage/direct/direct-stores.js';
 import { DIRECT_VERSION } from '../api/direct.js';
 import { Hasher } from '../hashing/hasher.js';
-import { FIRST_LINE_BYTES_MAX } from './limits.js';
 import { DirectTransfer } from './transfer.js';
 import { ignoreDisconnect } from '../../../base/expected-errors.js';
+
+/** The first line of a connection to a transfer worker holds three numbers and a word. */
+const FIRST_LINE_BYTES_MAX = 128;
 
 /** Returns a server that does not listen yet. */
 export function createTransferServer(options: DirectStoresOptions): Server {

@@ -10,6 +10,7 @@ import { repeatEvery } from '../../../base/async/repeat-every.js';
 import { freePiece } from '../../../base/data/chunk-queue.js';
 import { SocketReader } from '../../../base/data/socket-reader.js';
 import { allSettled, refuse } from '../../../base/errors.js';
+import { KiB, MiB } from '../../../base/limits.js';
 import type { DraftBuffers } from '../../../engine/objects/draft-buffers.js';
 import type { BlobSender, DirectSpan } from '../../../data/storage/api/direct.js';
 import type { DirectStores } from '../../../data/storage/direct/direct-stores.js';
@@ -19,9 +20,21 @@ import { VerifiedBody, type BodyResources, type BodySource } from '../body/verif
 import { decrypt, Encrypter } from '../encryption/content.js';
 import { CustomerKey, type KeySource } from '../encryption/customer-key.js';
 import type { WorkerChannel } from '../remote/channel.js';
-import { PROGRESS_MS, RELAYED_BYTES, SENT_BLOB_BYTES_MIN } from './limits.js';
 import { channelOver, type DownloadJob, type LeaderCalls, type TransferCalls, type UploadJob } from './protocol.js';
 import { ignoreDisconnect, ignoreReportedElsewhere } from '../../../base/expected-errors.js';
+
+/** The end of an upload goes to the leader if it is shorter than this, because the index may keep it inline. */
+const SENT_BLOB_BYTES_MIN = 128 * KiB;
+/**
+ * A body that has to pass through the leader does so in pieces of this size, which is what it adds to the leader's
+ * memory.
+ */
+const RELAYED_BYTES = 1 * MiB;
+/**
+ * A transfer that has sent nothing in an interval of this length reports its progress, which also shows that its worker
+ * is alive.
+ */
+const PROGRESS_MS = 1000;
 
 /** What all transfers of a worker share. */
 export interface TransferResources extends BodyResources {

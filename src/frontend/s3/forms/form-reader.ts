@@ -6,9 +6,16 @@ import { Buffer } from 'node:buffer';
 import type { Writable } from 'node:stream';
 import type { Clock } from '../../../base/async/clock.js';
 import { asOperatingError } from '../../../base/errors.js';
+import { KiB } from '../../../base/limits.js';
 import type { BodySource } from '../body/verified-body.js';
 import { S3Error } from '../protocol/errors.js';
-import { FORM_BYTES_MAX, FORM_PIECE_BYTES } from '../protocol/limits.js';
+import { FORM_BYTES_MAX } from '../protocol/limits.js';
+
+/**
+ * A form's bytes before and after its file are parsed in pieces of this size, which bounds the work on very many small
+ * fields.
+ */
+const FORM_PIECE_BYTES = 16 * KiB;
 
 export class FormReader implements BodySource {
   /** The names are in lower case. */

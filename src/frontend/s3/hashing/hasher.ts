@@ -6,12 +6,16 @@ import { availableParallelism } from 'node:os';
 import { must } from '../../../base/assert.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { BufferPool } from '../../../base/data/buffers.js';
+import { KiB } from '../../../base/limits.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import { MD5_THREADS, type NativeMd5 } from '../../../base/native/native-md5.js';
 import type { ChecksumAlgorithm, Digests, Hashing } from '../api/exchange.js';
-import { HASH_INLINE_BYTES_MAX, HASH_RING_BYTES, HASH_SHARE_BYTES_MAX } from '../protocol/limits.js';
+import { HASH_RING_BYTES, HASH_SHARE_BYTES_MAX } from '../protocol/limits.js';
 import { DigestSet, hexToBase64, prepare, type DigestPlan, type DigestValues } from './digest-set.js';
 import { Md5Thread, type Md5Stream } from './md5-thread.js';
+
+/** The MD5 of a body up to this size is computed on the event loop, which takes less than half a millisecond. */
+const HASH_INLINE_BYTES_MAX = 128 * KiB;
 
 /** The digests of one stream of bytes. The caller makes one call at a time, and calls `close` in any case. */
 export interface HashStream {

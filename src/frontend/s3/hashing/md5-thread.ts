@@ -9,9 +9,15 @@ import { Buffer } from 'node:buffer';
 import { must } from '../../../base/assert.js';
 import type { Clock } from '../../../base/async/clock.js';
 import type { BufferPool } from '../../../base/data/buffers.js';
+import { KiB } from '../../../base/limits.js';
 import { MD5_STATE_BYTES, type NativeMd5 } from '../../../base/native/native-md5.js';
 import { S3Error } from '../protocol/errors.js';
-import { HASH_BATCH_BYTES, HASH_RING_BYTES, HASH_SHARE_BYTES_MAX, HASH_STEP_BYTES_MIN } from '../protocol/limits.js';
+import { HASH_RING_BYTES, HASH_SHARE_BYTES_MAX } from '../protocol/limits.js';
+
+/** An MD5 thread is woken for this much data, or at the end of a body. */
+const HASH_BATCH_BYTES = 256 * KiB;
+/** Each step takes at least this much of the ring, which bounds the number of steps in progress too. */
+const HASH_STEP_BYTES_MIN = 512;
 
 /** The MD5 of one stream of bytes. The caller makes one call at a time, and calls `close` in any case. */
 export interface Md5Stream {

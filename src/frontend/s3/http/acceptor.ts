@@ -10,7 +10,11 @@ import { errnoName } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import type { SharedServing } from '../api/shared-load.js';
-import { ACCEPT_DEFERRAL_MS, ACCEPT_RETRY_MS } from '../protocol/limits.js';
+
+/** A worker leaves a new connection to one with fewer for this long. It is several times the usual event-loop tick. */
+const ACCEPT_DEFERRAL_MS = 5;
+/** The pause after accept(2) has failed, usually for lack of descriptors. */
+const ACCEPT_RETRY_MS = 100;
 
 export interface AcceptorOptions extends Pick<SharedServing, 'listener' | 'isLeastLoaded'> {
   readonly socketOptions: SocketConstructorOpts;

@@ -6,10 +6,15 @@ import { createSecureContext } from 'node:tls';
 import type { Cancel } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import { OperatingError, asOperatingError } from '../../../base/errors.js';
+import { MiB } from '../../../base/limits.js';
 import { asUtf8 } from '../../../base/values/text.js';
 import type { S3ServerOptions } from '../api/server.js';
 import type { TlsKeyPair } from '../api/shared-load.js';
-import { CERTIFICATE_BYTES_MAX, CERTIFICATE_CHECK_MS } from '../protocol/limits.js';
+
+/** The interval at which the certificate's files are compared with those in use. */
+export const CERTIFICATE_CHECK_MS = 2000;
+/** The largest certificate chain or key. Real ones have a few KiB. */
+const CERTIFICATE_BYTES_MAX = 1 * MiB;
 
 type Paths = NonNullable<S3ServerOptions['tls']>;
 

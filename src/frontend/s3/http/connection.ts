@@ -6,18 +6,24 @@ import type { Buffer } from 'node:buffer';
 import type { IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
+import { KiB } from '../../../base/limits.js';
 import type { RequestPeer } from '../api/caller.js';
 import {
-  FIRST_BYTE_MS,
   HEADERS_MS,
-  IDLE_MS,
-  IGNORED_BYTES_MAX,
-  PIPELINED_MAX,
   PIPELINED_REQUEST_BYTES,
   STALL_MS,
   TIMEOUT_CHECK_MS,
   TRANSFER_BYTES_PER_SECOND_MIN,
 } from '../protocol/limits.js';
+
+/** The server stops reading a connection when it has ignored this much. */
+const IGNORED_BYTES_MAX = 128 * KiB;
+/** The most requests that a client may pipeline on one connection. They are served one at a time. */
+const PIPELINED_MAX = 16;
+/** The time for a new connection's first byte. */
+export const FIRST_BYTE_MS = 10_000;
+/** The time for the next request to begin. It exceeds the 90 s after which common clients drop an idle connection. */
+export const IDLE_MS = 120_000;
 
 /** The other end of a connection. */
 export interface Peer {

@@ -8,19 +8,29 @@ import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import type { Cancel, Clock } from '../../../base/async/clock.js';
 import type { Counts } from '../../../base/data/counts.js';
+import { KiB } from '../../../base/limits.js';
 import type { S3Limits, RefusalCause, Refusals } from '../api/load.js';
 import type { LoadTables } from '../api/shared-load.js';
 import {
-  NEWCOMERS_MIN,
-  NEWCOMER_MS,
   TIMEOUTS_AT_A_TIME,
   TIMEOUTS_PAUSE_MS,
   TIMEOUT_CHECK_MS,
-  UNVERIFIED_BYTES_FREE,
   UNVERIFIED_BYTES_MAX,
   UNVERIFIED_TLS_MAX,
 } from '../protocol/limits.js';
 import { HttpConnection, type Peer, type ConnectionRegistry, type Standing } from './connection.js';
+
+/**
+ * A new connection has this long to send its first request before it can be evicted like any other without a verified
+ * signature.
+ */
+export const NEWCOMER_MS = 3000;
+/** New connections evict each other only if there are at least this many, so each has the time of this many accepts. */
+export const NEWCOMERS_MIN = 64;
+/**
+ * A connection without a verified signature may hold this much in unfinished headers, queued requests and form fields.
+ */
+const UNVERIFIED_BYTES_FREE = 4 * KiB;
 
 /** The connections of one address group, or of all. The busy ones are only counted. */
 class Population {

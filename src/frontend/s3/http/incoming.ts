@@ -2,17 +2,30 @@
 import type { Buffer } from 'node:buffer';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { ChunkQueue, freePiece } from '../../../base/data/chunk-queue.js';
+import { KiB, MiB } from '../../../base/limits.js';
 import type { BodySource } from '../body/verified-body.js';
 import { S3Error } from '../protocol/errors.js';
-import {
-  BODY_QUEUE_BYTES,
-  COLLECTED_BODY_OVERHEAD_BYTES,
-  DISCARD_BYTES_MAX,
-  DISCARD_MS,
-  VERIFIED_BODY_QUEUE_BYTES,
-} from '../protocol/limits.js';
+import { COLLECTED_BODY_OVERHEAD_BYTES } from '../protocol/limits.js';
 import type { HttpConnection } from './connection.js';
 import type { Ticket } from './ticket.js';
+
+/** The server stops reading a connection when more than this of a body waits for its operation. */
+const BODY_QUEUE_BYTES = 128 * KiB;
+/**
+ * How much of a body may wait for its operation after a verified request: enough that a whole piece of a `ChunkQueue`
+ * fits.
+ */
+const VERIFIED_BODY_QUEUE_BYTES = 320 * KiB;
+/**
+ * After an early response, a connection stays open if the body is at most this long. Otherwise a new connection is
+ * cheaper.
+ */
+const DISCARD_BYTES_MAX = 1 * MiB;
+/**
+ * The time for which the server discards a refused body. Closing at once would reset the connection before the client
+ * reads the error.
+ */
+const DISCARD_MS = 30_000;
 
 /**
  * Joins repeated headers with commas, as signatures do. Node's own `headers` drops some repetitions and adds spaces to

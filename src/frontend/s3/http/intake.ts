@@ -6,8 +6,16 @@
 import type { Buffer } from 'node:buffer';
 import type { Server } from 'node:http';
 import { must } from '../../../base/assert.js';
-import { BODY_SLICE_BYTES, HEADER_LINE_OVERHEAD_BYTES, HEADER_SLICE_BYTES } from '../protocol/limits.js';
+import { KiB } from '../../../base/limits.js';
+import { HEADER_LINE_OVERHEAD_BYTES } from '../protocol/limits.js';
 import type { HttpConnection } from './connection.js';
+
+/**
+ * The sizes of the slices in which an unverified connection's headers and body are parsed. A slice of headers holds at
+ * most about 60 requests.
+ */
+const HEADER_SLICE_BYTES = 1 * KiB;
+const BODY_SLICE_BYTES = 8 * KiB;
 
 type Parse = (data: Buffer) => void;
 

@@ -6,6 +6,7 @@ import { createServer as createHttpServer, type Server as HttpServer } from 'nod
 import { createServer, type AddressInfo, type Server, type Socket } from 'node:net';
 import type { Server as TlsServer } from 'node:tls';
 import { PendingWork } from '../../../base/async/in-flight.js';
+import { KiB } from '../../../base/limits.js';
 import type { BodyBytes, S3Limits, ServerLoad } from '../api/load.js';
 import {
   cannotListen,
@@ -20,17 +21,7 @@ import { RequestAdmission } from '../overload/admission.js';
 import { limitsWithinDescriptors } from '../overload/descriptors.js';
 import { ownTables } from '../overload/own-tables.js';
 import { S3Error } from '../protocol/errors.js';
-import {
-  BACKLOG,
-  CLOSE_GRACE_MS,
-  DRAIN_GRACE_MS,
-  FAREWELL_MS,
-  FIRST_REQUEST_LINGER_MS,
-  HEADERS_MAX,
-  HEADER_BYTES_MAX,
-  LINGER_CHECK_MS,
-  LINGER_MS,
-} from '../protocol/limits.js';
+import { BACKLOG, CLOSE_GRACE_MS, DRAIN_GRACE_MS, FAREWELL_MS, HEADERS_MAX, LINGER_MS } from '../protocol/limits.js';
 import { Acceptor } from './acceptor.js';
 import type { ServerCertificate } from './certificates.js';
 import type { HttpConnection, Peer } from './connection.js';
@@ -42,6 +33,19 @@ import { serveHttp } from './intake.js';
 import { errorDocument } from './outgoing.js';
 import { unparsableRequest } from './request-record.js';
 import { Ticket } from './ticket.js';
+
+/**
+ * The request line and the headers together. A long key, a copy source, tags and metadata need about 16 KiB when they
+ * are encoded.
+ */
+const HEADER_BYTES_MAX = 32 * KiB;
+/** A closing server that lingers checks this often whether connections are left. */
+const LINGER_CHECK_MS = 10;
+/**
+ * A closing server that lingers also waits until a new connection has had this long for its first request, which a
+ * distant client's TLS handshake precedes.
+ */
+export const FIRST_REQUEST_LINGER_MS = 2000;
 
 /**
  * Node's timeouts are off, because `HttpConnection` has its own. Node's answer to a missing Host would bypass the

@@ -2,15 +2,18 @@
 import { Buffer } from 'node:buffer';
 import type { ServerResponse } from 'node:http';
 import { OperatingError } from '../../../base/errors.js';
+import { KiB } from '../../../base/limits.js';
 import type { S3Response } from '../api/exchange.js';
 import type { S3Error } from '../protocol/errors.js';
-import { STALL_MS, WRITE_SLICE_BYTES } from '../protocol/limits.js';
+import { STALL_MS } from '../protocol/limits.js';
 import { XML_DECLARATION, element, group } from '../protocol/xml.js';
 import type { HttpConnection } from './connection.js';
 import { HOP_HEADERS } from './hop.js';
 import type { HttpRequestReader } from './incoming.js';
 import type { Ticket } from './ticket.js';
 
+/** A response is written in slices of this size, and each slice counts as progress. */
+const WRITE_SLICE_BYTES = 256 * KiB;
 const HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
 const HEADER_VALUE = /^[\t\x20-\x7e\x80-\xff]*$/;
 

@@ -1,19 +1,21 @@
 /**
  * Takes one request through the limits on load: its admission, its place in the queues, and the price of its failure.
  */
+import { KiB } from '../../../base/limits.js';
 import type { S3Request } from '../api/exchange.js';
 import { ANONYMOUS, type RequestAdmission } from '../overload/admission.js';
-import {
-  BYTES_PER_START,
-  DISCARD_BYTES_PER_FAILURE,
-  DISCARD_PIECE_BYTES_MIN,
-  FAILURE_DELAY_MS_MAX,
-  QUEUE_MS,
-} from '../overload/limits.js';
+import { FAILURE_DELAY_MS_MAX, QUEUE_MS } from '../overload/limits.js';
 import type { Slots } from '../overload/slots.js';
 import { S3Error, type S3ErrorCode } from '../protocol/errors.js';
 import { STALL_MS } from '../protocol/limits.js';
 import type { HttpConnection } from './connection.js';
+
+/** Discarding this much of a body that is not authenticated counts as one failure. */
+const DISCARD_BYTES_PER_FAILURE = 512 * KiB;
+/** Each discarded piece counts as at least this long, since a body can consist of tiny chunks. */
+const DISCARD_PIECE_BYTES_MIN = 8 * KiB;
+/** Sending this much of a response counts as much as starting a request. */
+const BYTES_PER_START = 512 * KiB;
 
 /** An anonymous client gets these in the normal use of a public bucket. */
 const ORDINARY: ReadonlySet<S3ErrorCode> = new Set([

@@ -6,11 +6,15 @@
 import type { Buffer } from 'node:buffer';
 import { Duplex } from 'node:stream';
 import type { Tunnel } from '../api/direct.js';
-import { TUNNEL_SILENCE_MS } from '../protocol/limits.js';
 import type { HttpConnection } from './connection.js';
 import { tunnelHead } from './hop.js';
 import type { HttpRequestReader } from './incoming.js';
 import type { HttpResponseWriter } from './outgoing.js';
+
+/**
+ * A transfer worker that is silent for this long loses its leases and pins. Its node would have replaced it by then.
+ */
+const TUNNEL_SILENCE_MS = 30_000;
 
 /**
  * Turns the HTTP connection of one forwarded request into a two-way byte stream to the transfer worker. Incoming bytes

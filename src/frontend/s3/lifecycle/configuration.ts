@@ -14,7 +14,10 @@ import { storedLifecycleJson } from '../../../engine/namespace/api/lifecycle.js'
 import { S3Error } from '../protocol/errors.js';
 import { OBJECT_TAGS_MAX } from '../protocol/limits.js';
 import { parseTimestamp } from '../protocol/timestamp.js';
-import { DAYS_MAX, KEPT_VERSIONS_MAX, RULE_ID_CHARS_MAX, RULES_MAX } from './limits.js';
+import { KEPT_VERSIONS_MAX, RULE_ID_CHARS_MAX, RULES_MAX } from './limits.js';
+
+/** The most days that a rule may name: a thousand years. An expiry date must fit into a header. */
+const DAYS_MAX = 365_000;
 
 const text = v.pipe(
   v.string(),

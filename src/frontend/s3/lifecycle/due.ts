@@ -1,5 +1,5 @@
 /** Computes when lifecycle rules act on a version, a delete marker or an upload. Times are milliseconds since 1970. */
-import { DAY_MS } from '../../../base/limits.js';
+import { DAY_MS, KiB } from '../../../base/limits.js';
 import type { ObjectSummary } from '../../../engine/namespace/api/object-store.js';
 import type { Tag } from '../protocol/tags.js';
 import {
@@ -12,7 +12,11 @@ import {
   type Noncurrent,
   type Rule,
 } from './configuration.js';
-import { TRANSITION_BYTES_MIN, UPLOAD_EXPIRY_RULE } from './limits.js';
+
+/** With `all_storage_classes_128K`, a smaller object changes its class only if the rule has a bound on the size. */
+const TRANSITION_BYTES_MIN = 128 * KiB;
+/** Stands for the rule's ID if the pool's setting of that name aborts an upload. */
+const UPLOAD_EXPIRY_RULE = 'upload-expiry';
 
 /** When an action is due, and by which rule. */
 export interface Due {

@@ -22,9 +22,13 @@ import { LIFECYCLE_SETTING } from '../../../engine/namespace/api/lifecycle.js';
 import { objectTags } from '../protocol/tags.js';
 import { ruleFilter, type Configuration } from './configuration.js';
 import { idleUpload, KeyRules, type Due } from './due.js';
-import { STEP_ITEMS } from './limits.js';
 import { actingAsOwner } from '../../../engine/objects/file-access.js';
 
+/**
+ * The versions or uploads of one step. Their changes share one wait for the disks, and their report fits into a control
+ * message.
+ */
+export const STEP_ITEMS = 100;
 const CAUSE = { way: 'lifecycle' } as const;
 
 /** What one pass over a bucket works with. */

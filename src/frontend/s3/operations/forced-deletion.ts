@@ -6,10 +6,14 @@ import { allEnded } from '../../../base/async/in-parallel.js';
 import type { VersionId } from '../../../engine/namespace/api/object-store.js';
 import { accessDenied, demandOnObject } from '../calls/access.js';
 import type { BucketCall } from '../calls/call.js';
-import { DELETES_AT_A_TIME, FORCED_DELETION_MS, PAGE_ITEMS_MAX } from '../calls/limits.js';
+import { DELETES_AT_A_TIME, PAGE_ITEMS_MAX } from '../calls/limits.js';
 import { describeEventCause } from '../events/cause.js';
 import { S3Error } from '../protocol/errors.js';
 
+/**
+ * A forced deletion works this long in one request, which is within the timeouts of clients and of a server that stops.
+ */
+const FORCED_DELETION_MS = 20_000;
 const HEADER = 'x-minio-force-delete';
 
 /** Returns true if the request asks for a forced deletion. @throws S3Error if it cannot have one */

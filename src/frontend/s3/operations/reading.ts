@@ -21,7 +21,7 @@ import {
   type Recheck,
 } from '../calls/call.js';
 import { httpTime, quoteEtag } from '../calls/formats.js';
-import { OPEN_ATTEMPTS_MAX, PARTS_MAX } from '../calls/limits.js';
+import { PARTS_MAX } from '../calls/limits.js';
 import { STORAGE_CLASS } from '../calls/storage-class.js';
 import { sendDirectly, type OpenedObject } from '../direct/delegation.js';
 import { decrypting } from '../encryption/content.js';
@@ -38,6 +38,9 @@ import { checksumHeaders, checksumValueXml, checksumXml } from './checksums.js';
 import { checkRead, rangeApplies } from './conditions.js';
 import { CONTENT_HEADERS, HEADER_VALUE, metadataHeaders, TAG_COUNT } from '../calls/metadata.js';
 import { parseRange, type RequestedRange } from './ranges.js';
+
+/** How often a request opens a file that the mount keeps changing. The client then gets a 503, and retries later. */
+const OPEN_ATTEMPTS_MAX = 4;
 
 /** A request with another method opens the source of a copy. */
 const PURPOSES: Readonly<Partial<Record<string, ReaderPurpose>>> = { HEAD: 'describe', GET: 'read' };

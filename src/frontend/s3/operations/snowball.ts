@@ -8,13 +8,13 @@
 import { Buffer } from 'node:buffer';
 import { posix } from 'node:path';
 import { Semaphore } from '../../../base/async/semaphore.js';
-import { KEY_BYTES_MAX } from '../../../base/limits.js';
+import { KEY_BYTES_MAX, KiB } from '../../../base/limits.js';
 import { ObjectError } from '../../../engine/namespace/api/object-store.js';
 import type { RequestNotes } from '../api/caller.js';
 import type { Body, S3Handler, S3Request, S3Response } from '../api/exchange.js';
 import type { Replaced } from '../api/store.js';
 import { archiveTooLarge } from '../archives/errors.js';
-import { ARCHIVE_BYTES_MAX, ARCHIVES_BYTES_MAX, CONTENT_STEP_BYTES } from '../archives/limits.js';
+import { ARCHIVE_BYTES_MAX, ARCHIVES_BYTES_MAX } from '../archives/limits.js';
 import type { TarEntry } from '../archives/tar-archive.js';
 import { demand } from '../calls/access.js';
 import { type BucketCall, notImplemented } from '../calls/call.js';
@@ -23,6 +23,8 @@ import { CONTENT_HEADERS } from '../calls/metadata.js';
 import { asS3Error, S3Error } from '../protocol/errors.js';
 import { VERSION_ID } from '../versions/naming.js';
 
+/** The PUT of an entry gets its content in pieces of this size, as it would from a socket. */
+const CONTENT_STEP_BYTES = 256 * KiB;
 const HEADER = 'x-amz-meta-snowball-auto-extract';
 const OPTION = 'x-amz-meta-minio-snowball-';
 /** The start of the name of a PAX record that holds a header of its entry. */

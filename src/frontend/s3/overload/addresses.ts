@@ -3,7 +3,9 @@ import { must } from '../../../base/assert.js';
 import type { RequestPeer } from '../api/caller.js';
 import { isWithin, parseNetwork, type Network } from '../policy/scalars.js';
 import { S3Error } from '../protocol/errors.js';
-import { FORWARDED_HOPS_MAX } from './limits.js';
+
+/** The trusted proxies that a request may have passed. Real chains have two or three. */
+const FORWARDED_HOPS_MAX = 16;
 
 /** Removes the zone and the IPv6 form of an IPv4 address from an address that the kernel has formatted. */
 export function plainAddress(address: string): string {

@@ -4,26 +4,33 @@
  */
 import type { Clock } from '../../../base/async/clock.js';
 import type { Counts } from '../../../base/data/counts.js';
+import { KiB } from '../../../base/limits.js';
 import { DRAFTS_MAX } from '../../../engine/namespace/limits.js';
 import type { S3Request } from '../api/exchange.js';
 import type { LimitName, S3Limits, Refusals } from '../api/load.js';
 import type { CountKind, LoadTables } from '../api/shared-load.js';
 import { S3Error } from '../protocol/errors.js';
 import { Failures } from './failures.js';
-import {
-  ANONYMOUS_ADDRESS_SHARE,
-  BURST_MS,
-  DOCUMENTS_KEY_SHARE,
-  DOCUMENTS_MAX,
-  LARGE_DOCUMENT_BYTES,
-  LARGE_UPLOAD_BYTES,
-  UPLOADS_KEY_SHARE,
-  WORKER_DOCUMENTS_MIN,
-} from './limits.js';
+import { DOCUMENTS_KEY_SHARE, DOCUMENTS_MAX } from './limits.js';
 import { RateLimiter } from './rate.js';
 import { Scheduler } from './scheduler.js';
 import { Slots } from './slots.js';
 
+/** A client may make the requests of this much time at once. */
+export const BURST_MS = 1000;
+/** One address gets at most this share of the allowance of anonymous requests. */
+const ANONYMOUS_ADDRESS_SHARE = 3 / 4;
+/** An upload of this size needs a slot, since it may take one of the store's buffers of at least 1 MiB. */
+const LARGE_UPLOAD_BYTES = 64 * KiB;
+/** The share of the store's buffers for uploads that one key can take. They then take at most about 210 MiB. */
+const UPLOADS_KEY_SHARE = 1 / 2;
+/**
+ * An XML request beyond this size counts as a large document. Smaller ones take 12 MiB if all requests in flight have
+ * one.
+ */
+const LARGE_DOCUMENT_BYTES = 8 * KiB;
+/** A worker gets its fraction of them, but at least this many, so that one key cannot take all. */
+const WORKER_DOCUMENTS_MIN = 4;
 /** All anonymous requests share this name in the place of an access key. */
 export const ANONYMOUS = '';
 

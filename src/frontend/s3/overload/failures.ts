@@ -6,8 +6,11 @@
 import type { Clock } from '../../../base/async/clock.js';
 import type { S3Limits } from '../api/load.js';
 import type { LoadTables } from '../api/shared-load.js';
-import { FAILURE_BURST_MS, FAILURE_DELAY_MS_MAX, HANDSHAKE_DELAY_MS_MAX } from './limits.js';
+import { FAILURE_DELAY_MS_MAX, HANDSHAKE_DELAY_MS_MAX } from './limits.js';
 import { RateLimiter } from './rate.js';
+
+/** The failures of this much time are answered at once, so that a client with a wrong key learns about it promptly. */
+export const FAILURE_BURST_MS = 5000;
 
 export class Failures {
   readonly #byAddress: RateLimiter;

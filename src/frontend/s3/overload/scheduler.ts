@@ -4,7 +4,13 @@
  * event loop and at the metadata lock.
  */
 import type { Clock } from '../../../base/async/clock.js';
-import { ACCEPTING_TICKS_MAX, STARTS_PER_TICK } from './limits.js';
+import { STARTS_PER_TICK } from './limits.js';
+
+/**
+ * The most ticks in a row that start no request because connections are arriving. Each takes about a tenth of a
+ * millisecond.
+ */
+export const ACCEPTING_TICKS_MAX = 16;
 
 interface Waiter {
   readonly cost: number;

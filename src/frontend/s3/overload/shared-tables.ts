@@ -14,9 +14,18 @@ import { LRUCache } from 'lru-cache';
 import { OwnCounts, type Counts } from '../../../base/data/counts.js';
 import { noRefusals, type RefusalCause, type Refusals } from '../api/load.js';
 import { COUNT_KINDS, type CountKind, type DueTimes, type LoadTables } from '../api/shared-load.js';
-import { NAMES_HASHED, RATES_KEPT, SHARED_COUNT_SETS } from './limits.js';
+import { RATES_KEPT } from './limits.js';
 import { ownDueTimes } from './own-tables.js';
 
+/**
+ * Each worker publishes its counts in this many sets of eight names. With the most connections, one set in thousands is
+ * too small.
+ */
+const SHARED_COUNT_SETS = 32_768;
+/**
+ * The addresses or keys whose place in each shared table a worker remembers. Finding another takes a few microseconds.
+ */
+const NAMES_HASHED = 1024;
 const CAUSES = Object.keys(noRefusals()) as readonly RefusalCause[];
 
 /** A table consists of sets. A set has this many entries, each of a name's fingerprint and its value. */

@@ -1,10 +1,12 @@
 /** Reads an ACL from the headers or the XML of a request, and writes it as XML. */
 import { PERMISSIONS, type S3Acl, type Grant, type Grantee, type Permission } from '../access/acl.js';
-import { GRANTS_MAX } from '../access/limits.js';
 import { invalidArgument, type BucketCall } from '../calls/call.js';
 import { userXml } from '../calls/formats.js';
 import { S3Error } from '../protocol/errors.js';
 import { element, group, xmlDocument, type XmlElement } from '../protocol/xml.js';
+
+/** The grants of one ACL, as on AWS. */
+const GRANTS_MAX = 100;
 
 type Headers = ReadonlyMap<string, string>;
 type Place = Pick<BucketCall, 'store' | 'bucket'>;

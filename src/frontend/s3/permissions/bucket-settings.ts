@@ -1,10 +1,10 @@
 /** Reads and sets the policy, the Block Public Access configuration and the ownership controls of a bucket. */
 import { Buffer, isUtf8 } from 'node:buffer';
 import { asOperatingError } from '../../../base/errors.js';
+import { KiB } from '../../../base/limits.js';
 import { withoutByteOrderMark } from '../../../base/values/text.js';
 import { encodeBucketAcl, isPublicGrant, PRIVATE_ACL, type S3Acl } from '../access/acl.js';
 import { OWNERSHIPS, PUBLIC_BLOCKS, storedBlocks } from '../access/bucket-rules.js';
-import { POLICY_BODY_BYTES_MAX } from '../access/limits.js';
 import { ACCESS_SETTINGS } from '../../../engine/namespace/api/access-settings.js';
 import type { S3Response } from '../api/exchange.js';
 import { accessDenied, demand } from '../calls/access.js';
@@ -15,6 +15,9 @@ import { S3Error, type S3ErrorCode } from '../protocol/errors.js';
 import { element, group, xmlDocument } from '../protocol/xml.js';
 import { aclOfHeaders } from './acl-formats.js';
 import { checkNotBlocked } from './acls.js';
+
+/** The body of PutBucketPolicy. The parser has a lower limit, and names it in its error. */
+const POLICY_BODY_BYTES_MAX = 64 * KiB;
 
 const missing = (code: S3ErrorCode, { bucket }: BucketCall): S3Error =>
   new S3Error(code, undefined, { fields: { BucketName: bucket.name } });

@@ -8,12 +8,17 @@ import { parseConditions, type PolicyCondition } from './conditions.js';
 import { PolicyError, quotePolicyText, type Refuse } from './errors.js';
 import { asJsonList, readJsonMembers, parseJson, readJsonStrings } from './json.js';
 import { REPLACING_ACTIONS, seesExistingTags, type ConditionKey } from './keys.js';
-import { ACTION_PATTERNS_MAX, POLICY_BYTES_MAX, SESSION_POLICY_CHARS_MAX } from './limits.js';
+import { POLICY_BYTES_MAX } from './limits.js';
 import { actionsInMinio, DIALECT } from './minio.js';
 import { parseMinioPrincipals, parsePrincipals, type Principals } from './principals.js';
 import { parseResources } from './resources.js';
 import type { StatementScope, TextTest } from './templates.js';
 import { matchesShortText, parseWildcards } from './wildcards.js';
+
+/** The longest session policy, as on AWS. It travels in the session token of every request. */
+export const SESSION_POLICY_CHARS_MAX = 2048;
+/** The different action patterns with wildcards in one policy. The parser compares each with every known action. */
+export const ACTION_PATTERNS_MAX = 128;
 
 export { PolicyError };
 

@@ -1,7 +1,9 @@
 /** The error for a policy that is refused. */
 import { OperatingError } from '../../../base/errors.js';
 import { printable } from '../../../base/printable.js';
-import { QUOTED_CHARS_MAX } from './limits.js';
+
+/** An error message quotes at most this much of a policy's text. */
+const QUOTED_CHARS_MAX = 120;
 
 export class PolicyError extends OperatingError {
   constructor(message: string) {

@@ -7,9 +7,14 @@ import { resourceArn } from './arns.js';
 import { readJsonMembers, parseJson } from './json.js';
 import { PolicyError } from './errors.js';
 import type { KeyReference } from './keys.js';
-import { MINIO_TEXT_CHARS_MAX, POLICY_BYTES_MAX } from './limits.js';
+import { POLICY_BYTES_MAX } from './limits.js';
 import { conditionKeyValue, type Evaluation, type PolicyQuestion } from './question.js';
 
+/**
+ * A document of MinIO may have white space and empty elements, which are dropped before its size counts. A longer one
+ * is not parsed.
+ */
+const MINIO_TEXT_CHARS_MAX = 4 * POLICY_BYTES_MAX;
 /** The value of the element `Dialect` in a policy that has MinIO's meaning. */
 export const DIALECT = 'MinIO';
 /** A valid policy has six levels, and a much deeper document would exhaust the stack. */

@@ -1,6 +1,8 @@
 /** Parses the numbers, dates and IP addresses of conditions. Each parser returns undefined for text of another form. */
 import { isIPv4, isIPv6 } from 'node:net';
-import { SCALAR_CHARS_MAX } from './limits.js';
+
+/** The longest number, date or address. Longer text is not parsed. */
+const SCALAR_CHARS_MAX = 64;
 
 export function parseNumber(text: string): number | undefined {
   return text.length <= SCALAR_CHARS_MAX && /^[+-]?\d+(\.\d+)?$/.test(text) ? Number(text) : undefined;

@@ -2,9 +2,12 @@
 import { Buffer } from 'node:buffer';
 import type { Metadata } from '../../../engine/namespace/api/object-store.js';
 import { S3Error } from './errors.js';
-import { OBJECT_TAGS_MAX, TAG_KEY_CHARS_MAX, TAG_VALUE_CHARS_MAX } from './limits.js';
+import { OBJECT_TAGS_MAX } from './limits.js';
 import type { XmlElement } from './xml.js';
 
+/** The longest key and, below, the longest value of a tag. Both are in UTF-16 code units. */
+const TAG_KEY_CHARS_MAX = 128;
+const TAG_VALUE_CHARS_MAX = 256;
 /** The name under which tags are stored in an object's metadata or a bucket's settings. */
 export const TAGS = 'tags';
 

@@ -8,10 +8,19 @@
  * requester.
  */
 import { Buffer } from 'node:buffer';
+import { MiB } from '../../../base/limits.js';
 import type { ObjectInfo, VersionId } from '../../../engine/namespace/api/object-store.js';
 import type { ReplicationStatus } from '../../../engine/namespace/api/outbox.js';
-import { ANSWER_OVERHEAD_BYTES, ANSWERS_BYTES_MAX, METADATA_ENTRY_OVERHEAD_BYTES } from './limits.js';
 import type { BucketName } from './protocol.js';
+
+/**
+ * The answers that one worker keeps. They are about 2,500 descriptions, 700 objects of 4 KiB, or 60 of the largest
+ * small ones.
+ */
+export const ANSWERS_BYTES_MAX = 4 * MiB;
+/** What an answer, and each entry of its metadata, takes in the heap besides its texts. */
+export const ANSWER_OVERHEAD_BYTES = 1536;
+const METADATA_ENTRY_OVERHEAD_BYTES = 128;
 
 /** The owner's answer to a HEAD or a small GET. */
 export interface CachedAnswer {

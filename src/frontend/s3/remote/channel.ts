@@ -9,8 +9,13 @@ import { PendingWork } from '../../../base/async/in-flight.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
 import { reviveFailure, serialiseFailure, type SerialisedFailure } from './failures.js';
-import { UNSTARTED_CALLS_MAX } from './limits.js';
 import { ignoreDisconnect } from '../../../base/expected-errors.js';
+
+/**
+ * A worker starts no request while more calls than this wait in the owner, where its keys would not be served in
+ * rotation.
+ */
+export const UNSTARTED_CALLS_MAX = 64;
 
 /** Functions by their names. Their arguments and results are plain data. */
 export type Methods<M> = { readonly [Name in keyof M]: (...args: never[]) => unknown };

@@ -5,25 +5,50 @@ import type { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
 import { BufferPool } from '../../../base/data/buffers.js';
 import type { Counts } from '../../../base/data/counts.js';
+import { KiB } from '../../../base/limits.js';
 import type { DraftSizes } from '../../../engine/namespace/api/draft-sizes.js';
 import { DraftBuffers } from '../../../engine/objects/draft-buffers.js';
 import type { BlobSender } from '../../../data/storage/api/direct.js';
 import type { WorkerChannel } from './channel.js';
-import {
-  DIRECT_OBJECT_BLOBS_MIN,
-  DIRECT_PIECES_AHEAD,
-  DIRECT_PIECES_MAX,
-  DIRECT_PIECES_MIN,
-  PIECE_BYTES,
-  PIECES_AHEAD,
-  PIECES_MAX,
-  RUN_BLOBS_MAX,
-  SHARED_BUFFERS_REST_MS,
-  SMALL_BUFFERS_KEPT,
-  SMALL_CONTENT_BYTES,
-} from './limits.js';
+import { PIECE_BYTES } from './limits.js';
 import type { WorkerHandle, StoreCalls } from './protocol.js';
 import { SlabAllocator, type SharedMemoryRange, type Slabs } from './shared-memory.js';
+
+/**
+ * A worker keeps its free buffers for this long. Large requests come in bursts, and both processes must fault in the
+ * pages of a new buffer, which halves the rate of a short burst.
+ */
+const SHARED_BUFFERS_REST_MS = 60_000;
+/**
+ * Content up to this size passes with the call that opens or publishes its object. Only the pages that it touches take
+ * memory.
+ */
+export const SMALL_CONTENT_BYTES = 64 * KiB;
+const SMALL_BUFFERS_KEPT = 128;
+/**
+ * The pieces of one response that are being read or sent, so that the owner fills the next while the client takes one.
+ */
+const PIECES_AHEAD = 3;
+/**
+ * All workers together have this many pieces, and read ahead only with the first half. Further readers get small
+ * buffers.
+ */
+export const PIECES_MAX = 64;
+/**
+ * An object of this many blobs would displace all else from the read cache, and is read past it in pieces of a whole
+ * blob.
+ */
+const DIRECT_OBJECT_BLOBS_MIN = 4;
+/** How many pieces a response that bypasses the read cache keeps until its end. */
+export const DIRECT_PIECES_AHEAD = 2;
+/**
+ * All workers together have as many of them as `upload-memory` would hold, within these bounds. Further responses use
+ * the cache.
+ */
+const DIRECT_PIECES_MIN = 4;
+export const DIRECT_PIECES_MAX = 12;
+/** Parallel uploads are stored in runs of this many blobs, while `upload-memory` has the room. */
+const RUN_BLOBS_MAX = 4;
 
 export interface LinkOptions extends DraftSizes {
   readonly channel: Pick<WorkerChannel<StoreCalls>, 'call' | 'notify' | 'serve'>;

@@ -8,7 +8,6 @@ import type { Cause, EventRow, ReplicationStatus } from '../../../engine/namespa
 import type { OtherPartitions, SourceStore } from '../api/partition.js';
 import type { Conditional, ReaderPurpose, ServedAccounts, ServedStore, WithTerms } from '../api/store.js';
 import { AnswerCache, answerCacheKey } from './answer-cache.js';
-import { RECHECKS_MAX } from './limits.js';
 import { OwnerLink, type LinkOptions } from './link.js';
 import { unpackListing } from './packed-listing.js';
 import {
@@ -23,6 +22,9 @@ import {
 import { RemoteDraft } from './remote-draft.js';
 import { RemoteReader } from './remote-reader.js';
 import { SettingsCopy } from './settings.js';
+
+/** The attempts at a change whose permission depends on the object's ACL or tags, while others keep changing those. */
+export const RECHECKS_MAX = 32;
 
 export interface RemoteStoreOptions extends LinkOptions {
   /** Returns the owner's present generation of the settings. */

@@ -7,7 +7,10 @@ import { Buffer } from 'node:buffer';
 import { assert, must } from '../../../base/assert.js';
 import type { BufferMemory } from '../../../base/data/buffers.js';
 import { refuse } from '../../../base/errors.js';
-import { SLAB_BYTES, SLABS_MAX } from './limits.js';
+import { SLAB_BYTES } from './limits.js';
+
+/** The owner maps no more of one worker. The limits on requests and uploads keep a worker far below this. */
+export const SLABS_MAX = 4096;
 
 /** A range of the memory. It lies in one slab. */
 export type SharedMemoryRange = readonly [address: number, bytes: number];

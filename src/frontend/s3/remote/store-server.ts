@@ -14,7 +14,6 @@ import type { OtherPartitions, SourceStore } from '../api/partition.js';
 import { withCondition } from '../calls/condition.js';
 import type { WorkerChannel } from './channel.js';
 import { ServedRange } from './served-range.js';
-import { SETTINGS_ROWS_AT_A_TIME } from './limits.js';
 import { packListing } from './packed-listing.js';
 import type {
   Approved,
@@ -31,6 +30,9 @@ import { storedBytes } from './protocol.js';
 import { SettingsFeed } from './settings.js';
 import { viewSharedRange, type SharedMemoryRange, type Slabs } from './shared-memory.js';
 import { ignoreInCleanup } from '../../../base/expected-errors.js';
+
+/** A new worker gets the accounts and buckets in messages of this many rows, each of which takes a few milliseconds. */
+export const SETTINGS_ROWS_AT_A_TIME = 1000;
 
 export interface StoreServerOptions {
   readonly store: api.ObjectStore;

@@ -13,11 +13,18 @@ import { OperatingError, refuse } from '../../../base/errors.js';
 import type { Provider } from '../../../engine/namespace/api/accounts.js';
 import type { ProviderClaims } from '../api/caller.js';
 import { isPermitted, GOOGLE } from './issuers.js';
-import { SIGN_IN_SECONDS, SIGN_INS_MAX } from './limits.js';
 import { selectClaims } from './persons.js';
 import { getProviderClient, providerFailure } from './provider-client.js';
 import { ProviderError } from './provider-fetch.js';
 import { derive } from './web-token.js';
+
+/**
+ * The console's requests that wait for one provider. A slow provider must leave room for those who sign in with an
+ * access key.
+ */
+const SIGN_INS_MAX = 8;
+/** The time that a person has for the provider's pages. */
+const SIGN_IN_SECONDS = 15 * 60;
 
 const waiting = new WeakMap<Provider, number>();
 

@@ -1,17 +1,11 @@
 /** The limits of single sign-on. */
 import { KiB } from '../../../base/limits.js';
 
-/** The longest token of a provider, as on AWS. */
-export const IDENTITY_TOKEN_CHARS_MAX = 20_000;
 /**
  * The longest session token. It fits a header of the 8 KiB that common proxies allow, and holds 200 groups that are
  * named by UUIDs.
  */
 export const WEB_TOKEN_CHARS_MAX = 7 * KiB;
-/** A longer subject is replaced by its digest, because the name of a bucket's owner has at most 255 bytes. */
-export const SUBJECT_CHARS_MAX = 160;
-/** The clocks of the provider and of this server may differ by this much. */
-export const CLOCK_TOLERANCE_SECONDS = 60;
 
 /** The time for one request to a provider, with all of its response. Clients of STS wait longer than two of these. */
 export const PROVIDER_TIMEOUT_MS = 8000;
@@ -29,10 +23,3 @@ export const REFETCH_MS_MIN = 10_000;
 export const KEYS_FRESH_MS = 5 * 60_000;
 /** The age at which a provider's keys are no longer used, because it may have withdrawn them. */
 export const KEYS_USABLE_MS = 3_600_000;
-/**
- * The console's requests that wait for one provider. A slow provider must leave room for those who sign in with an
- * access key.
- */
-export const SIGN_INS_MAX = 8;
-/** The time that a person has for the provider's pages. */
-export const SIGN_IN_SECONDS = 15 * 60;

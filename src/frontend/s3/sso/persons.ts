@@ -11,7 +11,9 @@ import {
 } from '../../../engine/namespace/api/accounts.js';
 import type { ProviderClaims, Person } from '../api/caller.js';
 import { S3Error } from '../protocol/errors.js';
-import { SUBJECT_CHARS_MAX } from './limits.js';
+
+/** A longer subject is replaced by its digest, because the name of a bucket's owner has at most 255 bytes. */
+const SUBJECT_CHARS_MAX = 160;
 
 /** The claims that protect the token or the sign-in, and say nothing about the person. */
 const PROTOCOL_CLAIMS: ReadonlySet<string> = new Set(['nonce', 'at_hash', 'c_hash', 's_hash']);

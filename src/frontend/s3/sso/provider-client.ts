@@ -16,9 +16,12 @@ import type { AccountView, Provider } from '../../../engine/namespace/api/accoun
 import type { ProviderKeys } from '../api/shared-load.js';
 import { S3Error } from '../protocol/errors.js';
 import { DISCOVERY_PATH, issuerName, GOOGLE } from './issuers.js';
-import { CLOCK_TOLERANCE_SECONDS, KEYS_FRESH_MS, KEYS_USABLE_MS, REFETCH_MS_MIN } from './limits.js';
+import { KEYS_FRESH_MS, KEYS_USABLE_MS, REFETCH_MS_MIN } from './limits.js';
 import { ProviderError, providerFetch } from './provider-fetch.js';
 import { ignoreUntilRetry } from '../../../base/expected-errors.js';
+
+/** The clocks of the provider and of this server may differ by this much. */
+const CLOCK_TOLERANCE_SECONDS = 60;
 
 /**
  * The algorithms with a public key. With any other, a holder of the client secret, or anyone at all, could make a

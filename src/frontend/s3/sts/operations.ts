@@ -18,10 +18,13 @@ import type { ConditionKey } from '../policy/keys.js';
 import { S3Error } from '../protocol/errors.js';
 import { element, group } from '../protocol/xml.js';
 import { newTemporaryKeyId } from '../sso/web-token.js';
-import { EXTERNAL_ID_CHARS_MAX, OWN_SESSION_SECONDS, SESSION_SECONDS } from './limits.js';
+import { EXTERNAL_ID_CHARS_MAX, OWN_SESSION_SECONDS } from './limits.js';
 import { parseSessionDuration, validationError, refuseOthers, parseSessionPolicies } from './parameters.js';
 import { STS_VERSION } from './protocol.js';
 import { assumeRoleWithWebIdentity, WEB_IDENTITY_ACTION, WEB_IDENTITY_PARAMETERS } from './web-identity.js';
+
+/** The duration of GetSessionToken. */
+const SESSION_SECONDS = { min: 900, default: 12 * 3600, max: 36 * 3600 } as const;
 
 export interface StsContext {
   readonly accounts: AccountView;

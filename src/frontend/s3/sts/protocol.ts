@@ -4,6 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { hash } from 'node:crypto';
+import { KiB } from '../../../base/limits.js';
 import type { Body, S3Handler, S3Request, S3Response } from '../api/exchange.js';
 import type { Authenticated, Authenticator } from '../auth/authenticator.js';
 import type { SignedRequest } from '../auth/credentials.js';
@@ -11,8 +12,12 @@ import type { BodySource } from '../body/verified-body.js';
 import { S3Error, type S3ErrorCode } from '../protocol/errors.js';
 import { parseQuery } from '../protocol/request-uri.js';
 import { XML_DECLARATION, element, group } from '../protocol/xml.js';
-import { BODY_BYTES_MAX } from './limits.js';
 
+/**
+ * The largest body, which is read before its signature can be verified. The longest parameters fit in any
+ * percent-encoding.
+ */
+const BODY_BYTES_MAX = 32 * KiB;
 export const STS_VERSION = '2011-06-15';
 
 /** The status and the code with which STS reports what S3 reports under another name. */

@@ -11,7 +11,7 @@ import { NAME, roleArn, parseRoleArn, sessionArn, userArn } from '../policy/arns
 import { S3Error } from '../protocol/errors.js';
 import { element, group } from '../protocol/xml.js';
 import { providerArn, PROVIDER_ARN_PREFIX } from '../sso/issuers.js';
-import { IDENTITY_TOKEN_CHARS_MAX, WEB_TOKEN_CHARS_MAX } from '../sso/limits.js';
+import { WEB_TOKEN_CHARS_MAX } from '../sso/limits.js';
 import {
   selectClaims,
   hasRights,
@@ -25,6 +25,8 @@ import { mayAssume, type Applicant } from '../sso/trust.js';
 import { issueWebToken, newTemporaryKeyId } from '../sso/web-token.js';
 import { parseSessionDuration, validationError, parseSessionPolicies } from './parameters.js';
 
+/** The longest token of a provider, as on AWS. */
+const IDENTITY_TOKEN_CHARS_MAX = 20_000;
 export const WEB_IDENTITY_ACTION = 'AssumeRoleWithWebIdentity';
 
 /** MinIO's clients can add the other tokens of a sign-in, which the operation does not need. */

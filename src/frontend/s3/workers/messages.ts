@@ -6,8 +6,10 @@
 import { Buffer } from 'node:buffer';
 import type { Duplex } from 'node:stream';
 import { crashOnBug } from '../../../base/errors.js';
-import { MESSAGE_BYTES_MAX } from './limits.js';
+import { MiB } from '../../../base/limits.js';
 
+/** The largest message. All settings of a pool have about 30 MiB at their limits. */
+const MESSAGE_BYTES_MAX = 128 * MiB;
 const HEADER = /^\{"call":0,"bytes":(\d+)\}$/;
 const HEADER_BYTES_MAX = 64;
 const LINE_FEED = 0x0a;

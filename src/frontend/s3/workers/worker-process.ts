@@ -5,21 +5,30 @@
 import { limitWait } from '../../../base/async/clock.js';
 import { closeDescriptor } from '../../../base/async/descriptors.js';
 import { asOperatingError, crashOnBug, errnoName, OperatingError, refuse } from '../../../base/errors.js';
+import { MiB } from '../../../base/limits.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import type { ObjectStore } from '../../../engine/namespace/api/object-store.js';
 import type { BodyBytes } from '../api/load.js';
 import type { S3ServerOptions } from '../api/server.js';
 import type { TlsKeyPair, ProviderKeys } from '../api/shared-load.js';
 import { WorkerChannel } from '../remote/channel.js';
-import { CALLS_PER_TICK } from '../remote/limits.js';
 import type { StoreNotices } from '../remote/protocol.js';
 import { StoreServer } from '../remote/store-server.js';
 import { unpackRequest } from './ended-request.js';
-import { SILENT_CHECKS_AT_START, UNREAD_BYTES_MAX } from './limits.js';
 import { Messages } from './messages.js';
 import { FileSlabs, type DaemonCalls, type WorkerCalls, type WorkerSettings } from './protocol.js';
 import { type LaunchedWorker, SupervisedWorker } from './supervised-worker.js';
 import { ignoreDisconnect, ignoreInCleanup } from '../../../base/expected-errors.js';
+
+/**
+ * The owner starts this many calls of a worker in one event-loop tick. They are those of eight requests, and take about
+ * a millisecond.
+ */
+export const CALLS_PER_TICK = 16;
+/** A new worker may be silent for longer, because it loads its code from a disk that may be slow. */
+export const SILENT_CHECKS_AT_START = 24;
+/** A worker that leaves this much unread is killed. Only events and settings reach it unasked. */
+const UNREAD_BYTES_MAX = 64 * MiB;
 
 export interface WorkerProcessOptions extends Pick<
   S3ServerOptions,

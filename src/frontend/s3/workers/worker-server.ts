@@ -27,11 +27,19 @@ import type { ServerCertificate } from '../http/certificates.js';
 import { limitsWithinDescriptors } from '../overload/descriptors.js';
 import { SharedTables, sharedTablesBytes } from '../overload/shared-tables.js';
 import { CLOSE_GRACE_MS, DRAIN_GRACE_MS, FAREWELL_MS, LINGER_MS } from '../protocol/limits.js';
-import { CLOSE_MARGIN_MS, REPLACE_BACKOFF, STEADY_MS } from './limits.js';
 import { ListeningSocket, type ListenerKeeper } from './listening-socket.js';
 import { mapMemory, type WorkerSettings } from './protocol.js';
 import { CLOSED, createMemoryFile, WorkerProcess, type WorkerProcessOptions } from './worker-process.js';
 
+/**
+ * A worker that has died is replaced at once. If that one ends within STEADY_MS too, the pause doubles from the first
+ * to the longest.
+ */
+const REPLACE_BACKOFF = { firstMs: 100, maxMs: 2000 } as const;
+/** A worker that has run for this long counts as having started well. */
+const STEADY_MS = 10_000;
+/** The time beyond its grace that a closing worker gets before it is killed. It includes the lingering. */
+const CLOSE_MARGIN_MS = 5000;
 const SEED_BYTES = 32;
 /** As `tls.createServer` takes them. */
 const TICKET_KEYS_BYTES = 48;

@@ -16,7 +16,7 @@ import type { StoreCalls } from '../remote/protocol.js';
 import { RemoteStore } from '../remote/remote-store.js';
 import { startS3Server } from '../server.js';
 import { packRequest } from './ended-request.js';
-import { HEARTBEAT_MS, PROGRESS_MS } from './limits.js';
+import { HEARTBEAT_MS } from './limits.js';
 import { Messages } from './messages.js';
 import {
   DESCRIPTORS,
@@ -26,6 +26,9 @@ import {
   type WorkerCalls,
   type WorkerSettings,
 } from './protocol.js';
+
+/** A worker reports the progress of its requests this often. */
+const PROGRESS_MS = 1000;
 
 export class S3Worker {
   readonly #messages = new Messages(new Socket({ fd: DESCRIPTORS.channel }));

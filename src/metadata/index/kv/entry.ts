@@ -10,8 +10,13 @@ import { Buffer } from 'node:buffer';
 import { assert } from '../../../base/assert.js';
 import { ByteReader, DecodeError, put, viewBytes } from '../../../base/data/bytes.js';
 import { KiB, LOG_ENTRY_BYTES_MAX } from '../../../base/limits.js';
-import { INDEX_KEY_BYTES_MAX, LOG_ENTRY_OVERHEAD_BYTES } from '../limits.js';
+import { INDEX_KEY_BYTES_MAX } from '../limits.js';
 import { compareKeys } from './keys.js';
+
+/**
+ * The space that is reserved for a log entry's header. The rest of LOG_ENTRY_BYTES_MAX is available for the write set.
+ */
+const LOG_ENTRY_OVERHEAD_BYTES = 4 * KiB;
 
 /** Rows to write, in strictly ascending key order. A null value deletes the row. */
 export interface Writes {

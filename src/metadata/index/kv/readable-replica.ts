@@ -6,7 +6,9 @@ import type { IndexRange, Row } from '../api/index-store.js';
 import { assert } from '../../../base/assert.js';
 import type { OperatingError } from '../../../base/errors.js';
 import type { LogPoint, WorkingReplica } from '../../quorum/api/state-machine.js';
-import { INDEX_SCAN_ROWS_MAX } from '../limits.js';
+
+/** The most rows that one scan may request. A caller that needs more continues after the last key. */
+const INDEX_SCAN_ROWS_MAX = 16_384;
 
 /** The state of a replica at one point of the log. */
 export interface ReplicaView {

@@ -4,10 +4,14 @@
  */
 import type { BlobId } from '../../../base/data/ids.js';
 import { refuse } from '../../../base/errors.js';
-import { NAME_BYTES_MAX } from '../../../base/limits.js';
+import { NAME_BYTES_MAX, KiB } from '../../../base/limits.js';
 import type { IndexRange } from '../api/index-store.js';
 import { KeyReader, startKey, parseKey } from '../kv/keys.js';
-import { SOUGHT_NAME_BYTES_MAX, XATTR_PAGE_ROWS } from '../limits.js';
+
+/** A name that is looked up, or from which a listing starts. Its saved row fits a key even if each byte is escaped. */
+const SOUGHT_NAME_BYTES_MAX = 1.5 * KiB;
+/** The extended attributes that one scan reads. */
+const XATTR_PAGE_ROWS = 32;
 
 const tag = (letter: string): number => letter.charCodeAt(0);
 

@@ -19,10 +19,23 @@ import { retryOnShortage } from '../../../base/async/descriptors.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { allSettled, OperatingError, type ErrorDetail } from '../../../base/errors.js';
 import { REPLICA_STALL_MS } from '../../../base/limits.js';
-import { REPLICA_STOP_STALL_MS, REPLICA_CALLS_MAX, REPLICA_SLOW_CALL_MS, REPLICA_REST_MS } from '../limits.js';
+import { REPLICA_CALLS_MAX } from '../limits.js';
 import { ReplicaThread } from './replica-thread.js';
 import type { ReplicaJob, JobAnswers } from './worker-jobs.js';
 import { ignoreInCleanup } from '../../../base/expected-errors.js';
+
+/**
+ * While a pool closes, a replica thread that shows no progress for this long is abandoned. The logs still hold what the
+ * replica lacks.
+ */
+const REPLICA_STOP_STALL_MS = 20_000;
+/**
+ * A call that takes longer keeps its thread, and the other replicas get a new one, because commits wait for replicas
+ * that fall behind.
+ */
+export const REPLICA_SLOW_CALL_MS = 2_000;
+/** The replica thread releases its batch buffers after this long without a batch. */
+const REPLICA_REST_MS = 15_000;
 
 /** Notifies a client's owner about a hung job. */
 export interface HangListener {

@@ -16,20 +16,11 @@ import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { MessageCipher } from '../../../base/crypto/message-cipher.js';
 import { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { crashOnBug, OperatingError } from '../../../base/errors.js';
+import { MiB, KiB } from '../../../base/limits.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import { checkFreeSpace } from '../../../base/free-space.js';
 import { isSameLogPoint } from '../../quorum/api/log-point.js';
 import type { LogPoint } from '../../quorum/api/state-machine.js';
-import {
-  SHRINK_BYTES_MIN,
-  VERIFY_PAGES_BYTES_MAX,
-  VERIFY_STEP_MS,
-  REPLICA_CHECK_BYTES_MAX,
-  REPLICA_REWRITE_BYTES_MAX,
-  REPLICA_SHRINK_BYTES,
-  WORKING_CHECKPOINT_COMMITS,
-  WORKING_SHRINK_BYTES,
-} from '../limits.js';
 import { DamagedLogError, LogEntries } from './log-entries.js';
 import { DamagedFileError, DamagedSourceError, sqliteErrno, isDamage, isRefusal } from './sqlite-error.js';
 import { namingShortage } from './sqlite-shortage.js';
@@ -44,6 +35,40 @@ import type {
   ThreadData,
   VerifyStep,
 } from './worker-jobs.js';
+
+/**
+ * One step of a verification holds the replica and its thread for about this long; batches are applied between steps.
+ */
+const VERIFY_STEP_MS = 25;
+/**
+ * The largest file in which SQLite checks all pages. That check cannot run in steps, and takes less than half a second
+ * at this size. In a larger file, SQLite checks only the free list.
+ */
+const VERIFY_PAGES_BYTES_MAX = 64 * MiB;
+/**
+ * The smallest step in which a replica's file shrinks. A shrink journals the pages that it moves, so on a nearly full
+ * disk it is tried with ever smaller steps.
+ */
+const SHRINK_BYTES_MIN = 16 * KiB;
+/**
+ * The most free space that a durable replica returns to the file system after a batch. A batch can free about this
+ * much.
+ */
+const REPLICA_SHRINK_BYTES = 16 * MiB;
+/** The most free space that the working replica returns to the file system with each SQLite commit. */
+const WORKING_SHRINK_BYTES = 4 * MiB;
+/** The working replica checkpoints its write-ahead log after this many SQLite commits. */
+const WORKING_CHECKPOINT_COMMITS = 8;
+/**
+ * A replica up to this size is verified when it is opened, which takes 10 ms. A larger one is verified in the
+ * background after the start, and when it is copied.
+ */
+export const REPLICA_CHECK_BYTES_MAX = 1 * MiB;
+/**
+ * A replica of an earlier version (another page size, or unable to shrink) is rewritten when it is opened, up to this
+ * size.
+ */
+const REPLICA_REWRITE_BYTES_MAX = 64 * MiB;
 
 // Batches are background work: no request waits for them directly.
 nativeIo().restorePriority();

@@ -18,6 +18,7 @@ import type { Clock } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import { reportIfBug } from '../../../base/bugs.js';
 import { crashOnBug, isErrno, OperatingError, type ErrorDetail } from '../../../base/errors.js';
+import { MiB } from '../../../base/limits.js';
 import type { Log } from '../../../base/log.js';
 import type { Disk, DiskFile } from '../../../data/disk/device/disk.js';
 import { describeDamage, dropCache, withFile } from '../../../data/disk/device/media.js';
@@ -30,13 +31,15 @@ import type {
   ReplicaSource,
   ReplicaStore,
 } from '../../quorum/api/state-machine.js';
-import { VERIFY_READ_BYTES, REPLICA_CALLS_MAX } from '../limits.js';
+import { REPLICA_CALLS_MAX } from '../limits.js';
 import { JobError } from './replica-thread.js';
 import { ReplicaThreads, type HangListener, type ReplicaClient } from './replica-threads.js';
 import { SqliteCopy } from './sqlite-copy.js';
 import { Verifications } from './verifications.js';
 import { cloneLogPoint } from './worker-jobs.js';
 
+/** One step reads this much of a durable replica's file from the media. */
+const VERIFY_READ_BYTES = 1 * MiB;
 const FILE = 'replica.sqlite';
 const JOURNAL = `${FILE}-journal`;
 const NEW_FILE = `${FILE}.new`;

@@ -20,20 +20,30 @@ import { nativeRows } from '../../../base/native/native-rows.js';
 import type { LogPoint } from '../../quorum/api/state-machine.js';
 import type { Row } from '../api/index-store.js';
 import { CHAIN_BYTES } from '../kv/log-point.js';
-import {
-  VERIFY_QUERY_ROWS,
-  INDEX_FREE_BYTES_MIN,
-  INDEX_FREE_SHARE,
-  INDEX_PAGE_BYTES,
-  REPLICA_CACHE_BYTES,
-  WORKING_CACHE_BYTES,
-} from '../limits.js';
 import { keyStatements, openDatabase } from './open-database.js';
 import { DamagedFileError } from './sqlite-error.js';
 import { emptyTally } from './verifications.js';
 import type { VerificationTally } from './worker-jobs.js';
 import { isSynced } from './working-files.js';
 
+/** Rows that one query of a verification reads. The largest rows make this 32 MiB. */
+const VERIFY_QUERY_ROWS = 512;
+/**
+ * The SQLite page size. It is small for two reasons: a new name can fall on any page of its table, which must then be
+ * written, and packing a small file should free entire pages. Larger pages are faster in a fresh database, but make a
+ * long-used one several times larger.
+ */
+export const INDEX_PAGE_BYTES = 4 * KiB;
+/** A replica keeps this much free space for future rows, or 1/INDEX_FREE_SHARE of its size if that is more. */
+export const INDEX_FREE_BYTES_MIN = 1 * MiB;
+const INDEX_FREE_SHARE = 8;
+/** Page cache of the working replica. */
+const WORKING_CACHE_BYTES = 4 * MiB;
+/**
+ * The page cache of the one durable replica that is being written. A batch that exceeds it spills early, which costs an
+ * extra sync.
+ */
+const REPLICA_CACHE_BYTES = 4 * MiB;
 /** "OSTI": an index of Ostraka. */
 const APPLICATION_ID = 0x4f535449;
 const LAYOUT_VERSION = 1;

@@ -25,6 +25,7 @@ import type { Cancel, Clock } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { crashOnBug, OperatingError, type ErrnoName } from '../../../base/errors.js';
+import { MiB } from '../../../base/limits.js';
 import type { Log } from '../../../base/log.js';
 import { makePrivateDirectory, prepareFile } from '../../../base/owned-files.js';
 import type {
@@ -35,13 +36,6 @@ import type {
   WorkingCopy,
 } from '../../quorum/api/state-machine.js';
 import type { IndexRange, Row } from '../api/index-store.js';
-import {
-  WORKING_IDLE_MS,
-  WORKING_VIEW_WAL_BYTES_MAX,
-  WORKING_WRITE_BYTES,
-  WORKING_WRITE_MS,
-  WORKING_WRITE_ROWS,
-} from '../limits.js';
 import { follows } from '../kv/log-point.js';
 import { checkRange, type ReadableReplica, type ReplicaView } from '../kv/readable-replica.js';
 import { withReplicaCopy } from './sqlite-copy.js';
@@ -56,6 +50,21 @@ import { Verifications } from './verifications.js';
 import { cloneLogPoint } from './worker-jobs.js';
 import { clearPlace, makeSynced, removeWorkingFiles, syncedPath, unsyncedPath, workingFiles } from './working-files.js';
 import { ignoreInCleanup, ignoreOptionalStep, ignoreUntilRetry } from '../../../base/expected-errors.js';
+
+/** The working replica frees its unused space after this long without a write. */
+const WORKING_IDLE_MS = 3000;
+/**
+ * The working replica writes its file after this many rows, bytes of entries or milliseconds, which bounds the replay
+ * after a kill -9. If another batch of this size accumulates while the thread is still writing, commits wait.
+ */
+const WORKING_WRITE_ROWS = 4096;
+const WORKING_WRITE_BYTES = 2 * MiB;
+const WORKING_WRITE_MS = 500;
+/**
+ * The size of the write-ahead log at which open views are invalidated, so that the system disk does not fill. An open
+ * view keeps that log from being reset.
+ */
+const WORKING_VIEW_WAL_BYTES_MAX = 1024 * MiB;
 
 export interface WorkingReplicaOptions {
   /** The absolute path of this pool's state directory on the system disk. It is created if necessary. */

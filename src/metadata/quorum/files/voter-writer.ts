@@ -16,6 +16,7 @@ import { Buffer } from 'node:buffer';
 import { joined } from '../../../base/data/arena.js';
 import { must } from '../../../base/assert.js';
 import { asOperatingError } from '../../../base/errors.js';
+import { MiB, KiB } from '../../../base/limits.js';
 import type { Disk, DiskFile } from '../../../data/disk/device/disk.js';
 import { buildEntryRows, type EntryTable } from '../format/entry-table.js';
 import { copyLogPoint } from '../api/log-point.js';
@@ -37,17 +38,35 @@ import {
   type LogFileHeader,
   type VoterIdentity,
 } from '../format/voter-format.js';
-import {
-  LOG_BLANK_APPEND_BYTES_MAX,
-  LOG_BLANK_APPENDS_MIN,
-  LOG_BLANK_BYTES,
-  LOG_BLANK_STAGGER,
-  LOG_FILE_BYTES_MAX,
-  LOG_FILE_DISK_SHARE,
-  LOG_PREALLOCATE_BYTES,
-  LOG_WRITE_BYTES_MAX,
-} from '../limits.js';
+import { LOG_PREALLOCATE_BYTES } from '../limits.js';
 import { closeQuietly } from './voter-reader.js';
+
+/**
+ * A voter starts a new log file at this size. It usually keeps two or three files, and each kept entry costs 48 bytes
+ * of memory per voter.
+ */
+export const LOG_FILE_BYTES_MAX = 16 * MiB;
+/**
+ * A voter starts a new log file before the size above if the present file has reached this share of its disk's free
+ * space. The log of a full disk then takes little of the reserve.
+ */
+const LOG_FILE_DISK_SHARE = 1 / 64;
+/** The size limit of one write to a log file. A voter that is catching up gets several writes before each sync. */
+const LOG_WRITE_BYTES_MAX = 1 * MiB;
+/**
+ * During small appends, log files are zero-filled ahead in steps of this size. The next few hundred syncs then write no
+ * metadata.
+ */
+const LOG_BLANK_BYTES = 1 * MiB;
+/** Zero-filling starts after this many consecutive small appends, so an idle pool never does it. */
+const LOG_BLANK_APPENDS_MIN = 8;
+/**
+ * The largest append that counts as small. For larger ones, the zeros cost more than the metadata updates that they
+ * save.
+ */
+const LOG_BLANK_APPEND_BYTES_MAX = 64 * KiB;
+/** Voters zero-fill at this many different thresholds, so that they do not all pause at once. */
+const LOG_BLANK_STAGGER = 5;
 
 /** Creates and syncs a file in the voter's directory. Its name is durable only after `syncDirectory`. */
 export async function createSynced(disk: Disk, name: string, content: Buffer): Promise<void> {

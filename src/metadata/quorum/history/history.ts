@@ -17,7 +17,14 @@ import type { LogRecord } from '../format/record.js';
 import type { LogPoint } from '../api/state-machine.js';
 import { BLOCK_BYTES } from '../format/voter-format.js';
 import { readLogRecords } from '../files/voter-reader.js';
-import { LOG_ENTRY_MEMORY_BYTES, REPLICA_BATCH_BYTES, REPLICA_BATCH_ENTRY_BYTES } from '../limits.js';
+import { REPLICA_BATCH_BYTES } from '../limits.js';
+
+/** The approximate memory overhead of an entry that the leader holds in memory. */
+const LOG_ENTRY_MEMORY_BYTES = 600;
+/**
+ * Each data entry adds this much to a batch's size, for the memory that its rows take in the thread that writes them.
+ */
+export const REPLICA_BATCH_ENTRY_BYTES = 2_000;
 
 /** A voter's log from which entries can be read. Its table holds only entries that agree with the history. */
 export interface VoterLogSource {

@@ -16,6 +16,7 @@
 import { assert } from '../../../base/assert.js';
 import type { Cancel } from '../../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
+import { MiB, KiB } from '../../../base/limits.js';
 import type { Disk } from '../../../data/disk/device/disk.js';
 import type { AuditedPart, AuditOptions } from '../api/audit.js';
 import { bringUpAll } from '../voters/bring-up.js';
@@ -29,16 +30,25 @@ import { encodeLogRecord, recordBytes } from '../format/record.js';
 import { ReplicaFeeder } from '../voters/replica-feeder.js';
 import { listContinuableReplicas, type ReplicaHolder } from '../history/replica-holder.js';
 import type { EntryKind, LogPoint, WorkingReplica } from '../api/state-machine.js';
-import {
-  COMMIT_DELAY_MS,
-  FLUSH_ROUNDS_MAX,
-  JOURNAL_HEADROOM_BYTES,
-  LOG_AHEAD_BYTES_MAX,
-  MARK_INTERVAL_MS,
-} from '../limits.js';
+import { FLUSH_ROUNDS_MAX } from '../limits.js';
 import { VoterLink, type PreparedVoter } from '../voters/voter-link.js';
 import { VoterSet } from '../voters/voter-set.js';
 import { WaiterGate, Waiters } from './waiters.js';
+
+/**
+ * Appends wait when the entries in memory take this much. It holds the entries that are not replicated yet, and up to
+ * half of it holds entries for voters that follow slightly later.
+ */
+const LOG_AHEAD_BYTES_MAX = 7 * MiB;
+/** How often a busy voter updates its mark. An update after each append would double the cost of an append. */
+const MARK_INTERVAL_MS = 1_000;
+/** The longest that a flush waits for more concurrent callers. It is about the time needed to create eight files. */
+export const COMMIT_DELAY_MS = 3;
+/**
+ * Journal space reserved for barriers, so that a flush can always finish. It holds hundreds of them, and a flush needs
+ * one.
+ */
+const JOURNAL_HEADROOM_BYTES = 64 * KiB;
 
 const nothing = new Uint8Array(0);
 

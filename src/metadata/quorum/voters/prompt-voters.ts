@@ -8,8 +8,14 @@
  */
 import type { Cancel, Clock } from '../../../base/async/clock.js';
 import { UsualDuration } from '../../../base/async/usual-duration.js';
-import { VOTER_FOLLOW_MS, VOTER_HEDGE_MS_MIN } from '../limits.js';
 import type { VoterSet } from './voter-set.js';
+
+/** Voters that a flush does not wait for get its entries after this delay, together with those of other flushes. */
+export const VOTER_FOLLOW_MS = 25;
+/**
+ * The minimum hedge delay. A flush waits for the fastest voters four times as long as usual, and then asks all voters.
+ */
+export const VOTER_HEDGE_MS_MIN = 5;
 
 export class PromptVoters {
   readonly #clock: Clock;

@@ -7,14 +7,26 @@
  *     └───the log pauses or grows fast, much time passes, or a caller waits──▶ each replica is fed as far as possible
  */
 import type { Cancel, Clock } from '../../../base/async/clock.js';
+import { MiB } from '../../../base/limits.js';
 import type { LogHistory } from '../history/history.js';
-import {
-  REPLICA_BATCHES_BEHIND_MAX,
-  REPLICA_DELAY_BYTES_MAX,
-  REPLICA_DELAY_MS_MAX,
-  REPLICA_INTERVAL_MS,
-} from '../limits.js';
+import { REPLICA_INTERVAL_MS } from '../limits.js';
 import type { VoterLink } from './voter-link.js';
+
+/**
+ * Appends wait while the replicas of a majority lag by more full batches than this. It bounds what a start after a
+ * crash must replay.
+ */
+export const REPLICA_BATCHES_BEHIND_MAX = 2;
+/**
+ * A busy log puts off a partial batch for at most this long. Each batch takes a rotating disk half a second, in eight
+ * flushes.
+ */
+export const REPLICA_DELAY_MS_MAX = 30_000;
+/**
+ * A busy log stops putting off a replica's batch once the log has grown by this much. Streams of large writes stay
+ * below it, while a larger batch of deletions would take tens of MiB more to apply.
+ */
+export const REPLICA_DELAY_BYTES_MAX = 1 * MiB;
 
 /** The parts of a voter that the feeder uses. */
 export type FedVoter = Pick<VoterLink, 'online' | 'applicable' | 'replicaBehind' | 'feedReplica'>;

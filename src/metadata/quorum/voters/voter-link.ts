@@ -14,6 +14,7 @@
  */
 import { must } from '../../../base/assert.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
+import { MiB } from '../../../base/limits.js';
 import type { Disk } from '../../../data/disk/device/disk.js';
 import type { LinkContext } from './link-context.js';
 import type { VoterFiles } from '../files/log-damage.js';
@@ -34,8 +35,14 @@ import { planVoter } from './voter-plan.js';
 import { PromisedAway, readVoter, surveyVoter, type VoterImage } from '../files/voter-reader.js';
 import { VoterRetry } from './voter-retry.js';
 import { writePromise, type VoterWriter } from '../files/voter-writer.js';
-import { LOG_BATCH_BYTES_MAX, LOG_KEPT_BYTES_MAX, REPLICA_BATCH_BYTES } from '../limits.js';
+import { LOG_BATCH_BYTES_MAX, REPLICA_BATCH_BYTES } from '../limits.js';
 import { ignoreOptionalStep } from '../../../base/expected-errors.js';
+
+/**
+ * The logs keep the entries that a lagging voter needs until it lags by this much. That is a few log files, and less
+ * than the space that new blobs leave free on a disk.
+ */
+export const LOG_KEPT_BYTES_MAX = 128 * MiB;
 
 /** An online voter's disk, log writer and replica. They are valid until it goes offline. */
 export interface OnlineVoter extends VoterFiles {

@@ -4,15 +4,11 @@ import { join } from 'node:path';
 import t from 'tap';
 import { systemClock } from '../../../../src/base/async/clock.js';
 import { MiB } from '../../../../src/base/limits.js';
+import { READ_BYTES } from '../../../../src/admin/monitoring/audit/file-reader.js';
 import type { Appended } from '../../../../src/admin/monitoring/audit/file-writer.js';
 import { listDeletions } from '../../../../src/admin/monitoring/audit/filter.js';
-import {
-  BATCH_WAIT_MS,
-  LINE_BYTES_MAX,
-  QUEUE_BYTES_MAX,
-  READ_BYTES,
-} from '../../../../src/admin/monitoring/audit/limits.js';
-import { LineQueue } from '../../../../src/admin/monitoring/audit/line-queue.js';
+import { LINE_BYTES_MAX } from '../../../../src/admin/monitoring/audit/limits.js';
+import { LineQueue, BATCH_WAIT_MS, QUEUE_BYTES_MAX } from '../../../../src/admin/monitoring/audit/line-queue.js';
 import { lineText } from '../../../../src/admin/monitoring/audit/line.js';
 import { requestLine, requestText } from '../../../../src/admin/monitoring/audit/request-line.js';
 import { AuditSearch, type SearchOptions } from '../../../../src/admin/monitoring/audit/search.js';

@@ -5,11 +5,12 @@ import { join } from 'node:path';
 import t from 'tap';
 import { systemClock } from '../../../../src/base/async/clock.js';
 import { placeKey, type ClusterAudit } from '../../../../src/admin/monitoring/api/whole-cluster.js';
+import { READ_BYTES } from '../../../../src/admin/monitoring/audit/file-reader.js';
 import type { AuditFilter } from '../../../../src/admin/monitoring/audit/filter.js';
-import { PAGE_LINES_MAX, PAGE_READS_MAX, READ_BYTES } from '../../../../src/admin/monitoring/audit/limits.js';
+import { PAGE_LINES_MAX } from '../../../../src/admin/monitoring/audit/limits.js';
 import { filePath, KINDS, lineText, type AuditLineKind } from '../../../../src/admin/monitoring/audit/line.js';
 import { mergePages } from '../../../../src/admin/monitoring/audit/merge-pages.js';
-import { AuditSearch } from '../../../../src/admin/monitoring/audit/search.js';
+import { AuditSearch, PAGE_READS_MAX } from '../../../../src/admin/monitoring/audit/search.js';
 import type { AuditPage } from '../../../../src/admin/monitoring/api/audit-page.js';
 import { CONTROL_LINE_BYTES_MAX } from '../../../../src/admin/limits.js';
 

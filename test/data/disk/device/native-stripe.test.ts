@@ -26,10 +26,11 @@ import { nativeIo } from '../../../../src/base/native/native-io.js';
 import { openNativeDisk } from '../../../../src/data/disk/device/identified-disk.js';
 import { NativeFile } from '../../../../src/data/disk/device/native-disk.js';
 import { NativeStripeIo } from '../../../../src/data/disk/device/native-stripe.js';
+import { RECORD_FRAMES_MAX } from '../../../../src/data/storage/format/record.js';
 import { crc32c, encodeShard } from '../../../support/simulated/reference-codec.js';
 import type { Disk, DiskFile } from '../../../../src/data/disk/device/disk.js';
 import { frameSeed, type ShardRecord, type StripeGeometry } from '../../../../src/data/disk/device/stripe.js';
-import { RECORD_FRAMES_MAX, RECORD_HEADER_BYTES } from '../../../../src/data/storage/limits.js';
+import { RECORD_HEADER_BYTES } from '../../../../src/data/storage/limits.js';
 import { asksAgain, stripeConformance, type StripeSubject } from './stripe-conformance.js';
 
 const id = '0123456789abcdef0123456789abcdef' as Uuid;

@@ -9,13 +9,15 @@ import type { Disk } from '../../../../src/data/disk/device/disk.js';
 import { takesWrites } from '../../../../src/data/disk/disk-set.js';
 import { readWhole } from '../../../../src/data/disk/device/media.js';
 import { tryWriting } from '../../../../src/data/disk/device/trial.js';
+import { STORE_PROBE_INTERVAL_MS } from '../../../../src/data/disk/disk-watch.js';
 import { withDirectory } from '../../../../src/data/disk/identity/disk-opener.js';
 import { initialiseDisks } from '../../../../src/data/disk/identity/initialise-disks.js';
 import type { Membership } from '../../../../src/data/disk/identity/membership.js';
 import { addFeatures, inspectSuperblock, readSuperblock } from '../../../../src/data/disk/identity/superblock-file.js';
 import { clearMarks } from '../../../../src/data/disk/identity/unfinished.js';
-import { STORE_PART_BYTES, STORE_PROBE_INTERVAL_MS, STORE_SPACE_AGE_MS } from '../../../../src/data/disk/limits.js';
+import { STORE_PART_BYTES } from '../../../../src/data/disk/object/catalog-file.js';
 import { objectOpener, openObjectDirectory } from '../../../../src/data/disk/object/object-opener.js';
+import { STORE_SPACE_AGE_MS } from '../../../../src/data/disk/object/store.js';
 import { openWatchedDiskSet } from '../../../../src/data/disk/watched-disk-set.js';
 import {
   IndexBackupWriter,

@@ -5,13 +5,13 @@ import { KiB, MiB, READ_ALONE_BYTES_MAX } from '../../../../src/base/limits.js';
 import type { Location } from '../../../../src/base/data/location.js';
 import type { Disk } from '../../../../src/data/disk/device/disk.js';
 import { shardLocation } from '../../../../src/data/storage/disks/pool.js';
+import { READ_HEDGE_MS_MIN } from '../../../../src/data/storage/disks/slow-disks.js';
 import {
   PREFETCH_EXCUSE_MS,
   PREFETCH_INTERVAL_MS,
   PREFETCH_REGIONS_MIN,
 } from '../../../../src/data/storage/operations/prefetcher.js';
 import { bytesPerRecord } from '../../../../src/data/storage/format/record.js';
-import { READ_HEDGE_MS_MIN } from '../../../../src/data/storage/limits.js';
 import { settle } from '../../disk/manual-clock.js';
 import { Rig, simulatedBackend } from '../rig.js';
 

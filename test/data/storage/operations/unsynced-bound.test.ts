@@ -1,7 +1,7 @@
 /** Tests when stores start a sync by themselves, and when they wait for one. */
 import t from 'tap';
 import { MiB } from '../../../../src/base/limits.js';
-import { UNSYNCED_BYTES_MAX } from '../../../../src/data/storage/limits.js';
+import { UNSYNCED_BYTES_MAX } from '../../../../src/data/storage/create-storage.js';
 import { simulatedRig } from '../rig.js';
 
 const shape = { disks: 4, k: 1, m: 3, capacityBytes: 512 * MiB, segmentBytesMax: 512 * MiB };

@@ -3,12 +3,12 @@ import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { MiB } from '../../../../src/base/limits.js';
 import { WRITE_BACK_BYTES_MAX } from '../../../../src/pool/config/limits.js';
-import { MemoryBudget } from '../../../../src/engine/namespace/inodes/budget.js';
 import {
-  BUDGET_LEAVING_BYTES_MAX,
+  MemoryBudget,
   BUDGET_SMALL_BYTES_MAX,
   BUDGET_SMALL_OVERDRAFT_BYTES_MAX,
-} from '../../../../src/engine/namespace/limits.js';
+  BUDGET_LEAVING_BYTES_MAX,
+} from '../../../../src/engine/namespace/inodes/budget.js';
 import { contentOf, O_WRONLY, openPool, pattern, root, ROOT } from '../fixture.js';
 import { MemoryStorage } from '../memory-storage.js';
 

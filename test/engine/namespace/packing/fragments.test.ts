@@ -17,12 +17,8 @@ import {
 } from '../../../../src/metadata/index/schema/tables.js';
 import { encodeNumber } from '../../../../src/metadata/index/schema/work-rows.js';
 import { extentOfRow } from '../../../../src/engine/namespace/content/content.js';
-import {
-  FRAGMENTS_MIN,
-  PACK_EXTENTS_MAX,
-  SMALL_EXTENTS_PER_FILE_MAX,
-} from '../../../../src/engine/namespace/limits.js';
-import { SmallExtents } from '../../../../src/engine/namespace/packing/small-extents.js';
+import { FRAGMENTS_MIN, PACK_EXTENTS_MAX } from '../../../../src/engine/namespace/limits.js';
+import { SmallExtents, SMALL_EXTENTS_PER_FILE_MAX } from '../../../../src/engine/namespace/packing/small-extents.js';
 import { over } from '../../../simulation/world/override.js';
 import { checkRows } from '../check.js';
 import {

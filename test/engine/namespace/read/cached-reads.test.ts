@@ -4,8 +4,8 @@
  */
 import t from 'tap';
 import { KiB, MiB } from '../../../../src/base/limits.js';
+import { READ_GRANULE_BYTES } from '../../../../src/engine/namespace/read/fetcher.js';
 import { extentKey } from '../../../../src/metadata/index/schema/tables.js';
-import { READ_GRANULE_BYTES } from '../../../../src/engine/namespace/limits.js';
 import { over } from '../../../simulation/world/override.js';
 import {
   codeOf,

@@ -4,13 +4,14 @@ import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { MiB } from '../../../../src/base/limits.js';
 import { BufferPool } from '../../../../src/base/data/buffers.js';
+import { READ_AHEAD_IN_FLIGHT_MAX } from '../../../../src/engine/namespace/read/read-ahead.js';
 import { READ_CACHE_BYTES_MAX, WRITE_BACK_BYTES_MAX } from '../../../../src/pool/config/limits.js';
 import {
-  READ_AHEAD_IN_FLIGHT_MAX,
-  READ_CACHE_REST_MS,
+  ReadCache,
+  type CachedRange,
   READ_FINISHED_UNITS_MAX,
-} from '../../../../src/engine/namespace/limits.js';
-import { ReadCache, type CachedRange } from '../../../../src/engine/namespace/read/read-cache.js';
+  READ_CACHE_REST_MS,
+} from '../../../../src/engine/namespace/read/read-cache.js';
 import { ManualClock } from '../../../data/disk/manual-clock.js';
 import { over } from '../../../simulation/world/override.js';
 import {

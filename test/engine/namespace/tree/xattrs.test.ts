@@ -1,9 +1,10 @@
 /** Tests the limit on the number of extended attributes, and that the cost of each does not grow with their number. */
 import t from 'tap';
 import { XATTR_VALUE_BYTES_MAX } from '../../../../src/base/limits.js';
+import { XATTR_LIST_BYTES_MAX } from '../../../../src/engine/namespace/tree/xattrs.js';
 import { TABLES } from '../../../../src/metadata/index/schema/tables.js';
 import { ACCESS_ACL, DEFAULT_ACL, encodePosixAcl } from '../../../../src/engine/namespace/api/acl.js';
-import { XATTR_LIST_BYTES_MAX, XATTR_ROW_BYTES, XATTRS_BYTES_MAX } from '../../../../src/engine/namespace/limits.js';
+import { XATTR_ROW_BYTES, XATTRS_BYTES_MAX } from '../../../../src/engine/namespace/limits.js';
 import { checkRows } from '../check.js';
 import { codeOf, countScanned, openPool, pattern, root, ROOT, rowsByTable, writeFile, type Pool } from '../fixture.js';
 

@@ -1,6 +1,7 @@
 /** Tests when the `fsync` of a large write waits for other large writes, so that they share one sync. */
 import t from 'tap';
-import { DIRECT_WRITE_BYTES_MIN, SYNC_GATHER_MS_MAX } from '../../../../src/engine/namespace/limits.js';
+import { DIRECT_WRITE_BYTES_MIN } from '../../../../src/engine/namespace/limits.js';
+import { SYNC_GATHER_MS_MAX } from '../../../../src/engine/namespace/write/commits.js';
 import { ManualClock, settle } from '../../../data/disk/manual-clock.js';
 import { O_RDWR, openPool, pattern, root, ROOT, type Test } from '../fixture.js';
 import { MemoryStorage } from '../memory-storage.js';

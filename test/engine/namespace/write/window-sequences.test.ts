@@ -5,7 +5,10 @@
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { KiB } from '../../../../src/base/limits.js';
-import { WRITE_HELD_WINDOWS_MAX, WRITE_SEQUENCE_WINDOWS } from '../../../../src/engine/namespace/limits.js';
+import {
+  WRITE_SEQUENCE_WINDOWS,
+  WRITE_HELD_WINDOWS_MAX,
+} from '../../../../src/engine/namespace/write/window-sequences.js';
 import { ManualClock, settle } from '../../../data/disk/manual-clock.js';
 import { collect, contentOf, O_RDWR, openPool, pattern, readAll, root, ROOT, type Test } from '../fixture.js';
 import { MemoryStorage } from '../memory-storage.js';

@@ -1,9 +1,10 @@
 /** Checks which events the changes through the mount and the object store leave in a queue. */
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
+import { SWEEP_MS } from '../../../../src/engine/objects/outbox/pool-outbox.js';
+import { QUIET_MS } from '../../../../src/engine/objects/outbox/written-files.js';
 import { buildEventRecord } from '../../../../src/frontend/s3/events/message.js';
 import { direntKey, inodeKey } from '../../../../src/metadata/index/schema/tables.js';
-import { QUIET_MS, SWEEP_MS } from '../../../../src/engine/objects/outbox/limits.js';
 import { O_WRONLY, root } from '../../namespace/fixture.js';
 import { owner } from '../fixture.js';
 import { everything, OutboxRig } from './rig.js';

@@ -4,7 +4,7 @@
  */
 import t from 'tap';
 import { seededRandom } from '../../../../src/base/async/clock.js';
-import { STEP_EVENTS, SWEEP_MS } from '../../../../src/engine/objects/outbox/limits.js';
+import { SWEEP_MS, STEP_EVENTS } from '../../../../src/engine/objects/outbox/pool-outbox.js';
 import { bySoak, byTier } from '../../../support/tier.js';
 import { checkRows } from '../../namespace/check.js';
 import { root } from '../../namespace/fixture.js';

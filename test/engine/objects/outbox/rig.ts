@@ -2,7 +2,7 @@
 import { must } from '../../../../src/base/assert.js';
 import type { Bucket } from '../../../../src/engine/namespace/api/object-store.js';
 import type { EventRow, NotificationRule } from '../../../../src/engine/namespace/api/outbox.js';
-import { SWEEP_MS } from '../../../../src/engine/objects/outbox/limits.js';
+import { SWEEP_MS } from '../../../../src/engine/objects/outbox/pool-outbox.js';
 import { ManualClock } from '../../../data/disk/manual-clock.js';
 import { O_WRONLY, type PoolSettings, root, type Test, writeFile } from '../../namespace/fixture.js';
 import { BucketRig } from '../fixture.js';

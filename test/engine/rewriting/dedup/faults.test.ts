@@ -3,8 +3,8 @@ import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { systemClock } from '../../../../src/base/async/clock.js';
 import { check, repair } from '../../../../src/engine/durability/check/check.js';
+import { DEDUP_VERIFIED_MS } from '../../../../src/engine/rewriting/dedup/originals.js';
 import { tableRange, TABLES } from '../../../../src/metadata/index/schema/tables.js';
-import { DEDUP_VERIFIED_MS } from '../../../../src/engine/rewriting/limits.js';
 import { checkRows } from '../../namespace/check.js';
 import { copyFile, inSnapshot, overwrite, storedBytes } from '../classes/fixture.js';
 import {

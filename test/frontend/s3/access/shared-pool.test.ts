@@ -5,11 +5,11 @@
 import t from 'tap';
 import type { S3 } from '@aws-sdk/client-s3';
 import { systemClock } from '../../../../src/base/async/clock.js';
+import { BUCKET_SETTINGS_CHARS } from '../../../../src/engine/objects/bucket-store.js';
 import { PUBLIC_BLOCKS } from '../../../../src/frontend/s3/access/bucket-rules.js';
 import { AskedRequest } from '../../../../src/frontend/s3/access/question.js';
 import { ACCESS_SETTINGS } from '../../../../src/engine/namespace/api/access-settings.js';
 import { versionIdText } from '../../../../src/engine/namespace/api/version-ids.js';
-import { BUCKET_SETTINGS_CHARS } from '../../../../src/engine/objects/limits.js';
 import { owner } from '../../../engine/objects/fixture.js';
 import { Bucket, codeOf, type RawRequest } from '../operations/fixture.js';
 import { AccessRig, allow, deny, policyOf, sendRaw, toEveryone } from './fixture.js';

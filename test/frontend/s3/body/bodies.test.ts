@@ -4,10 +4,9 @@ import { createHash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { PutObjectCommand } from '@aws-sdk/client-s3';
 import { seededRandom, systemClock } from '../../../../src/base/async/clock.js';
-import { VerifiedBody, type BodySource } from '../../../../src/frontend/s3/body/verified-body.js';
+import { VerifiedBody, type BodySource, BUFFERED_BYTES_MAX } from '../../../../src/frontend/s3/body/verified-body.js';
 import { Hasher } from '../../../../src/frontend/s3/hashing/hasher.js';
 import { S3Error } from '../../../../src/frontend/s3/protocol/errors.js';
-import { BUFFERED_BYTES_MAX } from '../../../../src/frontend/s3/protocol/limits.js';
 import { EXAMPLES, authenticate, type Example } from '../auth/examples.js';
 import { ServerRig, inPieces, mutate, sha256, type Headers } from '../server-rig.js';
 

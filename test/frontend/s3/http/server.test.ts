@@ -3,11 +3,11 @@ import t from 'tap';
 import { seededRandom } from '../../../../src/base/async/clock.js';
 import { OperatingError } from '../../../../src/base/errors.js';
 import type { S3Handler } from '../../../../src/frontend/s3/api/exchange.js';
+import { IDLE_MS } from '../../../../src/frontend/s3/http/connection.js';
+import { FIRST_REQUEST_LINGER_MS } from '../../../../src/frontend/s3/http/listener.js';
 import {
   CLOSE_GRACE_MS,
-  FIRST_REQUEST_LINGER_MS,
   LINGER_MS,
-  IDLE_MS,
   STALL_MS,
   TIMEOUT_CHECK_MS,
   TRANSFER_BYTES_PER_SECOND_MIN,

@@ -7,8 +7,9 @@ import { connect as connectTcp } from 'node:net';
 import { join } from 'node:path';
 import { connect } from 'node:tls';
 import { promisify } from 'node:util';
-import { FAILURE_BURST_MS, HANDSHAKE_DELAY_MS_MAX } from '../../../../src/frontend/s3/overload/limits.js';
-import { CERTIFICATE_CHECK_MS } from '../../../../src/frontend/s3/protocol/limits.js';
+import { CERTIFICATE_CHECK_MS } from '../../../../src/frontend/s3/http/certificates.js';
+import { FAILURE_BURST_MS } from '../../../../src/frontend/s3/overload/failures.js';
+import { HANDSHAKE_DELAY_MS_MAX } from '../../../../src/frontend/s3/overload/limits.js';
 import { RawConnection, ServerRig, until } from '../server-rig.js';
 
 t.test('certificates', async (t) => {

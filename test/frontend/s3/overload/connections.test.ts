@@ -6,15 +6,14 @@ import { Socket } from 'node:net';
 import { must } from '../../../../src/base/assert.js';
 import { KiB, MiB } from '../../../../src/base/limits.js';
 import { noRefusals, resolveLimits, type GivenLimits } from '../../../../src/frontend/s3/api/load.js';
-import type { HttpConnection } from '../../../../src/frontend/s3/http/connection.js';
-import { Connections } from '../../../../src/frontend/s3/http/connections.js';
+import { FIRST_BYTE_MS, type HttpConnection, IDLE_MS } from '../../../../src/frontend/s3/http/connection.js';
+import { Connections, NEWCOMER_MS, NEWCOMERS_MIN } from '../../../../src/frontend/s3/http/connections.js';
 import { ownTables } from '../../../../src/frontend/s3/overload/own-tables.js';
-import * as limits from '../../../../src/frontend/s3/protocol/limits.js';
+import { HEADERS_MS, STALL_MS, TIMEOUT_CHECK_MS } from '../../../../src/frontend/s3/protocol/limits.js';
 import { ManualClock, settle } from '../../../data/disk/manual-clock.js';
 import { until, type RawConnection } from '../server-rig.js';
 import { GatedRig, outcomeOf } from './gated-rig.js';
 
-const { FIRST_BYTE_MS, HEADERS_MS, IDLE_MS, NEWCOMERS_MIN, NEWCOMER_MS, STALL_MS, TIMEOUT_CHECK_MS } = limits;
 /** On a loaded machine, bytes may reach the server only after the clock has moved. */
 const LATE_MS = 6 * TIMEOUT_CHECK_MS;
 

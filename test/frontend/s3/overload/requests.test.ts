@@ -3,7 +3,7 @@ import t from 'tap';
 import { KiB, MiB } from '../../../../src/base/limits.js';
 import { noRefusals, resolveLimits, type GivenLimits } from '../../../../src/frontend/s3/api/load.js';
 import { ANONYMOUS, RequestAdmission } from '../../../../src/frontend/s3/overload/admission.js';
-import { Failures } from '../../../../src/frontend/s3/overload/failures.js';
+import { FAILURE_BURST_MS, Failures } from '../../../../src/frontend/s3/overload/failures.js';
 import * as limits from '../../../../src/frontend/s3/overload/limits.js';
 import { ownDueTimes, ownTables } from '../../../../src/frontend/s3/overload/own-tables.js';
 import { RateLimiter } from '../../../../src/frontend/s3/overload/rate.js';
@@ -15,7 +15,7 @@ import { ManualClock, settle } from '../../../data/disk/manual-clock.js';
 import { ServerRig, until, type RawConnection } from '../server-rig.js';
 import { GatedRig, outcomeOf } from './gated-rig.js';
 
-const { FAILURE_BURST_MS, FAILURE_DELAY_MS_MAX, STARTS_PER_TICK } = limits;
+const { FAILURE_DELAY_MS_MAX, STARTS_PER_TICK } = limits;
 
 t.test('each limit refuses its own requests only', async (t) => {
   type Caller = readonly [address: string, key: string];

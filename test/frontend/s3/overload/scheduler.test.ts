@@ -1,7 +1,7 @@
 /** Tests how the scheduler shares event-loop ticks between waiting requests and arriving connections. */
 import t from 'tap';
-import { ACCEPTING_TICKS_MAX, STARTS_PER_TICK } from '../../../../src/frontend/s3/overload/limits.js';
-import { Scheduler } from '../../../../src/frontend/s3/overload/scheduler.js';
+import { STARTS_PER_TICK } from '../../../../src/frontend/s3/overload/limits.js';
+import { Scheduler, ACCEPTING_TICKS_MAX } from '../../../../src/frontend/s3/overload/scheduler.js';
 
 t.test('arriving connections get short ticks, but do not starve requests', async (t) => {
   let endTick = (): void => undefined;

@@ -2,11 +2,11 @@
 import { Socket } from 'node:net';
 import t from 'tap';
 import { resolveLimits, type GivenLimits } from '../../../../src/frontend/s3/api/load.js';
-import { Connections } from '../../../../src/frontend/s3/http/connections.js';
-import { RequestAdmission, ANONYMOUS } from '../../../../src/frontend/s3/overload/admission.js';
-import { BURST_MS, FAILURE_BURST_MS } from '../../../../src/frontend/s3/overload/limits.js';
+import { Connections, NEWCOMERS_MIN } from '../../../../src/frontend/s3/http/connections.js';
+import { RequestAdmission, ANONYMOUS, BURST_MS } from '../../../../src/frontend/s3/overload/admission.js';
+import { FAILURE_BURST_MS } from '../../../../src/frontend/s3/overload/failures.js';
 import { SharedTables, sharedTablesBytes, WorkerTables } from '../../../../src/frontend/s3/overload/shared-tables.js';
-import { NEWCOMERS_MIN, TIMEOUT_CHECK_MS } from '../../../../src/frontend/s3/protocol/limits.js';
+import { TIMEOUT_CHECK_MS } from '../../../../src/frontend/s3/protocol/limits.js';
 import { ManualClock } from '../../../data/disk/manual-clock.js';
 
 function server(given: GivenLimits) {

@@ -1,11 +1,13 @@
 /** What the parser refuses, and how its messages name the cause. */
 import t from 'tap';
-import { parsePolicy, PolicyError, type PolicyUse } from '../../../../src/frontend/s3/policy/document.js';
 import {
-  ACTION_PATTERNS_MAX,
-  POLICY_BYTES_MAX,
+  parsePolicy,
+  PolicyError,
+  type PolicyUse,
   SESSION_POLICY_CHARS_MAX,
-} from '../../../../src/frontend/s3/policy/limits.js';
+  ACTION_PATTERNS_MAX,
+} from '../../../../src/frontend/s3/policy/document.js';
+import { POLICY_BYTES_MAX } from '../../../../src/frontend/s3/policy/limits.js';
 import { BUCKET, IDENTITY, textOf } from './samples.js';
 
 function outcome(text: string, use: PolicyUse = IDENTITY): string {

@@ -5,13 +5,13 @@ import { systemClock } from '../../../../src/base/async/clock.js';
 import { KiB } from '../../../../src/base/limits.js';
 import type { EndedRequest } from '../../../../src/frontend/s3/api/audit.js';
 import type { ReaderPurpose, ServedStore } from '../../../../src/frontend/s3/api/store.js';
-import { AnswerCache } from '../../../../src/frontend/s3/remote/answer-cache.js';
 import {
-  ANSWER_OVERHEAD_BYTES,
+  AnswerCache,
   ANSWERS_BYTES_MAX,
-  SMALL_CONTENT_BYTES,
-} from '../../../../src/frontend/s3/remote/limits.js';
+  ANSWER_OVERHEAD_BYTES,
+} from '../../../../src/frontend/s3/remote/answer-cache.js';
 import type { ObjectStore } from '../../../../src/engine/namespace/api/object-store.js';
+import { SMALL_CONTENT_BYTES } from '../../../../src/frontend/s3/remote/link.js';
 import { rollBack } from '../../../engine/history/rollback/rig.js';
 import { O_WRONLY, pattern, root, until, writeFile, type Test } from '../../../engine/namespace/fixture.js';
 import { MemoryStorage } from '../../../engine/namespace/memory-storage.js';

@@ -4,7 +4,7 @@ import { must } from '../../../../src/base/assert.js';
 import { seededRandom, systemClock } from '../../../../src/base/async/clock.js';
 import { OperatingError } from '../../../../src/base/errors.js';
 import { KiB } from '../../../../src/base/limits.js';
-import { DIRECT_PIECES_AHEAD, DIRECT_PIECES_MAX } from '../../../../src/frontend/s3/remote/limits.js';
+import { DIRECT_PIECES_AHEAD, DIRECT_PIECES_MAX } from '../../../../src/frontend/s3/remote/link.js';
 import { codeOf, collect, O_WRONLY, pattern, root, until, type Test } from '../../../engine/namespace/fixture.js';
 import { MemoryStorage } from '../../../engine/namespace/memory-storage.js';
 import { BucketRig, contentOfReader } from '../../../engine/objects/fixture.js';

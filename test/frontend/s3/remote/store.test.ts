@@ -5,15 +5,12 @@ import { systemClock } from '../../../../src/base/async/clock.js';
 import { Semaphore } from '../../../../src/base/async/semaphore.js';
 import { KiB } from '../../../../src/base/limits.js';
 import { remoteSource, sourceMethods } from '../../../../src/cluster/partitions/remote-source.js';
-import {
-  RECHECKS_MAX,
-  SETTINGS_ROWS_AT_A_TIME,
-  SLAB_BYTES,
-  SLABS_MAX,
-} from '../../../../src/frontend/s3/remote/limits.js';
+import { SLAB_BYTES } from '../../../../src/frontend/s3/remote/limits.js';
 import type { BucketName } from '../../../../src/frontend/s3/remote/protocol.js';
+import { RECHECKS_MAX } from '../../../../src/frontend/s3/remote/remote-store.js';
 import { SettingsFeed } from '../../../../src/frontend/s3/remote/settings.js';
-import type { SharedMemoryRange } from '../../../../src/frontend/s3/remote/shared-memory.js';
+import { type SharedMemoryRange, SLABS_MAX } from '../../../../src/frontend/s3/remote/shared-memory.js';
+import { SETTINGS_ROWS_AT_A_TIME } from '../../../../src/frontend/s3/remote/store-server.js';
 import { settle } from '../../../data/disk/manual-clock.js';
 import { codeOf, collect, pattern, until, type Test } from '../../../engine/namespace/fixture.js';
 import { BucketRig, contentOfReader, md5, owner, reasonOf } from '../../../engine/objects/fixture.js';

@@ -2,9 +2,9 @@
 import { once } from 'node:events';
 import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
 import t from 'tap';
-import { SILENCE_CHECK_MS, SILENT_CHECKS_AT_START } from '../../../../src/frontend/s3/workers/limits.js';
+import { SILENCE_CHECK_MS } from '../../../../src/frontend/s3/workers/limits.js';
 import { Messages } from '../../../../src/frontend/s3/workers/messages.js';
-import { WorkerProcess } from '../../../../src/frontend/s3/workers/worker-process.js';
+import { WorkerProcess, SILENT_CHECKS_AT_START } from '../../../../src/frontend/s3/workers/worker-process.js';
 import { ManualClock } from '../../../data/disk/manual-clock.js';
 import type { Test } from '../../../engine/namespace/fixture.js';
 import { BucketRig } from '../../../engine/objects/fixture.js';

@@ -4,7 +4,9 @@
  */
 import { CreateBucketCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
-import { BURST_MS, FAILURE_BURST_MS, FAILURE_DELAY_MS_MAX } from '../../../../src/frontend/s3/overload/limits.js';
+import { BURST_MS } from '../../../../src/frontend/s3/overload/admission.js';
+import { FAILURE_BURST_MS } from '../../../../src/frontend/s3/overload/failures.js';
+import { FAILURE_DELAY_MS_MAX } from '../../../../src/frontend/s3/overload/limits.js';
 import { S3Pool } from '../../../support/s3-pool.js';
 import {
   Bucket,

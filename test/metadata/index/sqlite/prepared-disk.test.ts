@@ -18,7 +18,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { systemClock } from '../../../../src/base/async/clock.js';
 import { emptyLogPoint } from '../../../../src/metadata/index/kv/log-point.js';
-import { INDEX_PAGE_BYTES } from '../../../../src/metadata/index/limits.js';
+import { INDEX_PAGE_BYTES } from '../../../../src/metadata/index/sqlite/sqlite-file.js';
 import { openWorkingReplica } from '../../../../src/metadata/index/sqlite/sqlite-working.js';
 import { data, DIRECTORY, key, place, valueOf } from './durable-place.js';
 import { silent } from '../engines.js';

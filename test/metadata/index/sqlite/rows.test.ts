@@ -11,8 +11,7 @@ import t, { type Test } from 'tap';
 import { DecodeError } from '../../../../src/base/data/bytes.js';
 import { seededRandom } from '../../../../src/base/async/clock.js';
 import { decodeWrites } from '../../../../src/metadata/index/kv/entry.js';
-import { INDEX_PAGE_BYTES } from '../../../../src/metadata/index/limits.js';
-import { SqliteFile, stageRows } from '../../../../src/metadata/index/sqlite/sqlite-file.js';
+import { SqliteFile, stageRows, INDEX_PAGE_BYTES } from '../../../../src/metadata/index/sqlite/sqlite-file.js';
 import { temporaryFolder } from '../engines.js';
 import { packedEntry, payloadOf } from '../payload.js';
 

@@ -23,8 +23,9 @@ import { seededRandom, systemClock, type Clock } from '../../../../src/base/asyn
 import { OperatingError } from '../../../../src/base/errors.js';
 import { REPLICA_STALL_MS } from '../../../../src/base/limits.js';
 import { emptyLogPoint } from '../../../../src/metadata/index/kv/log-point.js';
-import { INDEX_PAGE_BYTES, REPLICA_SLOW_CALL_MS } from '../../../../src/metadata/index/limits.js';
+import { REPLICA_SLOW_CALL_MS } from '../../../../src/metadata/index/sqlite/replica-threads.js';
 import type { SqliteReplicaStore } from '../../../../src/metadata/index/sqlite/sqlite-durable.js';
+import { INDEX_PAGE_BYTES } from '../../../../src/metadata/index/sqlite/sqlite-file.js';
 import { openWorkingReplica } from '../../../../src/metadata/index/sqlite/sqlite-working.js';
 import type { LogEntry, LogPoint } from '../../../../src/metadata/quorum/api/state-machine.js';
 import { byTier } from '../../../support/tier.js';

@@ -7,8 +7,8 @@ import { MiB } from '../../../../src/base/limits.js';
 import type { Survival } from '../../../support/simulated/file.js';
 import { journalMemory, memoryJournal } from '../../../../src/metadata/quorum/files/journal.js';
 import type { QuorumLog } from '../../../../src/metadata/quorum/api/quorum-log.js';
-import { writePromise } from '../../../../src/metadata/quorum/files/voter-writer.js';
-import { LOG_FILE_BYTES_MAX, REPLICA_INTERVAL_MS, VOTER_RETRY_MS } from '../../../../src/metadata/quorum/limits.js';
+import { writePromise, LOG_FILE_BYTES_MAX } from '../../../../src/metadata/quorum/files/voter-writer.js';
+import { REPLICA_INTERVAL_MS, VOTER_RETRY_MS } from '../../../../src/metadata/quorum/limits.js';
 import { poolId, put, quiet, settle, World } from '../world.js';
 
 /** What a power cut leaves of what was not synced. */

@@ -7,11 +7,11 @@ import { MiB } from '../../../../src/base/limits.js';
 import { OperatingError } from '../../../../src/base/errors.js';
 import type { Disk } from '../../../../src/data/disk/device/disk.js';
 import { EntryTable } from '../../../../src/metadata/quorum/format/entry-table.js';
-import { LogHistory } from '../../../../src/metadata/quorum/history/history.js';
+import { LogHistory, REPLICA_BATCH_ENTRY_BYTES } from '../../../../src/metadata/quorum/history/history.js';
 import { originLogPoint } from '../../../../src/metadata/quorum/api/log-point.js';
 import { encodeLogRecord, RECORD_HEADER_BYTES, type LogRecord } from '../../../../src/metadata/quorum/format/record.js';
 import { BLOCK_BYTES } from '../../../../src/metadata/quorum/format/voter-format.js';
-import { REPLICA_BATCH_BYTES, REPLICA_BATCH_ENTRY_BYTES } from '../../../../src/metadata/quorum/limits.js';
+import { REPLICA_BATCH_BYTES } from '../../../../src/metadata/quorum/limits.js';
 
 function filled(count: number): LogHistory {
   const history = new LogHistory(originLogPoint);

@@ -1,7 +1,7 @@
 /** Tests when a flush waits to group more commits, and for how long. The clock advances only when a test moves it. */
 import t from 'tap';
 import type { QuorumLog } from '../../../../src/metadata/quorum/api/quorum-log.js';
-import { COMMIT_DELAY_MS } from '../../../../src/metadata/quorum/limits.js';
+import { COMMIT_DELAY_MS } from '../../../../src/metadata/quorum/leader/leading-log.js';
 import { put, quiet, World } from '../world.js';
 
 async function opened(): Promise<{ world: World; log: QuorumLog }> {

@@ -2,7 +2,7 @@
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import type { QuorumLog } from '../../../../src/metadata/quorum/api/quorum-log.js';
-import { VOTER_FOLLOW_MS, VOTER_HEDGE_MS_MIN } from '../../../../src/metadata/quorum/limits.js';
+import { VOTER_FOLLOW_MS, VOTER_HEDGE_MS_MIN } from '../../../../src/metadata/quorum/voters/prompt-voters.js';
 import { put, quiet, World } from '../world.js';
 
 const lose = () => () => false;

@@ -1,12 +1,13 @@
 /** Tests that replicas receive entries late and in full batches, and not in a stream of small updates. */
 import t from 'tap';
+import { REPLICA_INTERVAL_MS } from '../../../../src/metadata/quorum/limits.js';
 import {
+  ReplicaFeeder,
+  type FedVoter,
   REPLICA_BATCHES_BEHIND_MAX,
-  REPLICA_DELAY_BYTES_MAX,
   REPLICA_DELAY_MS_MAX,
-  REPLICA_INTERVAL_MS,
-} from '../../../../src/metadata/quorum/limits.js';
-import { ReplicaFeeder, type FedVoter } from '../../../../src/metadata/quorum/voters/replica-feeder.js';
+  REPLICA_DELAY_BYTES_MAX,
+} from '../../../../src/metadata/quorum/voters/replica-feeder.js';
 import { ManualClock } from '../../../data/disk/manual-clock.js';
 
 class FakeVoter implements FedVoter {

@@ -4,14 +4,11 @@
  */
 import t from 'tap';
 import { journalMemory, memoryJournal } from '../../../../src/metadata/quorum/files/journal.js';
+import { LOG_FILE_BYTES_MAX } from '../../../../src/metadata/quorum/files/voter-writer.js';
 import { RECORD_HEADER_BYTES } from '../../../../src/metadata/quorum/format/record.js';
-import {
-  LOG_FILE_BYTES_MAX,
-  REPLICA_BATCH_BYTES,
-  REPLICA_BATCH_ENTRY_BYTES,
-  REPLICA_BATCHES_BEHIND_MAX,
-  REPLICA_INTERVAL_MS,
-} from '../../../../src/metadata/quorum/limits.js';
+import { REPLICA_BATCH_ENTRY_BYTES } from '../../../../src/metadata/quorum/history/history.js';
+import { REPLICA_BATCH_BYTES, REPLICA_INTERVAL_MS } from '../../../../src/metadata/quorum/limits.js';
+import { REPLICA_BATCHES_BEHIND_MAX } from '../../../../src/metadata/quorum/voters/replica-feeder.js';
 import { poolId, put, quiet, World } from '../world.js';
 
 const lose = () => () => false;

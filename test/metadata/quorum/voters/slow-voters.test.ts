@@ -3,12 +3,9 @@ import t from 'tap';
 import { MiB } from '../../../../src/base/limits.js';
 import { journalMemory, memoryJournal } from '../../../../src/metadata/quorum/files/journal.js';
 import type { QuorumLog } from '../../../../src/metadata/quorum/api/quorum-log.js';
-import {
-  LOG_FILE_BYTES_MAX,
-  LOG_KEPT_BYTES_MAX,
-  REPLICA_INTERVAL_MS,
-  VOTER_RETRY_MS,
-} from '../../../../src/metadata/quorum/limits.js';
+import { LOG_FILE_BYTES_MAX } from '../../../../src/metadata/quorum/files/voter-writer.js';
+import { REPLICA_INTERVAL_MS, VOTER_RETRY_MS } from '../../../../src/metadata/quorum/limits.js';
+import { LOG_KEPT_BYTES_MAX } from '../../../../src/metadata/quorum/voters/voter-link.js';
 import { poolId, quiet, World } from '../world.js';
 
 const states = (log: QuorumLog): string[] => log.voters().map((voter) => voter.state);

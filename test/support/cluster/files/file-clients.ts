@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { GetObjectCommand, ListObjectsV2Command, PutObjectCommand, type S3Client } from '@aws-sdk/client-s3';
 import type { Random } from '../../../../src/base/async/clock.js';
 import { KiB } from '../../../../src/base/limits.js';
-import { DIRECT_RANGE_BYTES_MIN } from '../../../../src/cluster/files/limits.js';
+import { DIRECT_RANGE_BYTES_MIN } from '../../../../src/cluster/files/mount/direct-data.js';
 import { ABSENT, PRESENT, recordOf, type FileHistory } from './file-history.js';
 import { LINE_BYTES, LOCK_KINDS, type FileProcess, type Lines, type LockKind } from './file-process.js';
 

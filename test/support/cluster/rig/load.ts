@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto';
 import { Agent } from 'node:http';
 import { DeleteObjectCommand, GetObjectCommand, PutObjectCommand, S3Client } from '@aws-sdk/client-s3';
 import { seededRandom, type Random } from '../../../../src/base/async/clock.js';
-import { DIRECT_BYTES_MIN } from '../../../../src/frontend/s3/direct/limits.js';
+import { DIRECT_BYTES_MIN } from '../../../../src/frontend/s3/direct/delegation.js';
 import { sleep, until } from '../../pool.js';
 import type { Credentials } from '../../s3-pool.js';
 import { findViolation, type Action, type Operation, type Value } from '../linearizability.js';

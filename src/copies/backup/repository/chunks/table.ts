@@ -7,11 +7,24 @@ import { LRUCache } from 'lru-cache';
 import { inParallel } from '../../../../base/async/in-parallel.js';
 import { ByteReader, ByteWriter } from '../../../../base/data/bytes.js';
 import { rank } from '../../../../base/data/sorted.js';
-import { REQUESTS_MAX, SECTION_CHUNKS, TABLE_CACHE_BYTES, TABLE_PAGE_BYTES } from '../../limits.js';
+import { KiB, MiB } from '../../../../base/limits.js';
+import { REQUESTS_MAX } from '../../limits.js';
 import { addExtent, type PackExtent, getExtent, putPackExtent } from '../packs/pack-format.js';
 import type { PackReader } from '../packs/pack-reader.js';
 import type { PackWriter } from '../packs/pack-writer.js';
 import { type ChunkId, ID_BYTES } from './cutter.js';
+
+/**
+ * The sizes of a table's pages and sections. With them, a page and the filter of a section are each smaller than a
+ * frame.
+ */
+const TABLE_PAGE_BYTES = 4 * KiB;
+const SECTION_CHUNKS = 8192;
+/**
+ * The size of the cache for the tables of chunks. It holds all of an index with 1.5 million chunks, or the filters of
+ * 50 million.
+ */
+const TABLE_CACHE_BYTES = 64 * MiB;
 
 /** An id, the size of the rest (u16), and extents. It has one character for each byte, and sorts by its id. */
 export type ChunkTableEntry = string;

@@ -10,10 +10,13 @@ import {
   isContent,
   type NodeId,
 } from '../../../../engine/namespace/api/tree-changes.js';
-import { CHUNK_WINDOW_BYTES, REWRITTEN_SHARE, WINDOW_CHANGES } from '../../limits.js';
+import { CHUNK_WINDOW_BYTES, WINDOW_CHANGES } from '../../limits.js';
 import type { PackSealer } from '../packs/sealer.js';
 import { type BackupChunk, Cutter, type Slice } from './cutter.js';
 import { ignoreReportedElsewhere } from '../../../../base/expected-errors.js';
+
+/** A file counts as rewritten once this share of it has arrived as data, with nothing kept before that. */
+const REWRITTEN_SHARE = 1 / 64;
 
 interface HeldChange {
   /** The sender may have reused its data. The slices have a copy. */

@@ -6,6 +6,7 @@ import { Buffer } from 'node:buffer';
 import { totalLength } from '../../../../base/data/bytes.js';
 import { freeChunk } from '../../../../base/data/free-chunk.js';
 import { asOperatingError, isErrno, OperatingError } from '../../../../base/errors.js';
+import { MiB } from '../../../../base/limits.js';
 import type { ListedObject } from '../../../../data/disk/object/object-client.js';
 import { StoreError, errorHttpStatus } from '../../../../data/disk/s3/failures.js';
 import type {
@@ -14,9 +15,17 @@ import type {
   VersionCursor,
   VersionedClient,
 } from '../../../../data/disk/s3/versioned-client.js';
-import { DAMAGED_PACKS_MAX, LOCAL_READ_BYTES, READ_BYTES, UNREADABLE_ROUNDS } from '../../limits.js';
+import { DAMAGED_PACKS_MAX, READ_BYTES } from '../../limits.js';
 import { RetrySeries, type RetryOptions } from '../../transfer/retries.js';
 import { ignoreAsUnknown } from '../../../../base/expected-errors.js';
+
+/** A directory gives a whole pack in one read. Each read costs five calls, and drops what the kernel has read ahead. */
+const LOCAL_READ_BYTES = 16 * MiB;
+/**
+ * An object counts as unreadable once the store has failed on it this often in a row, while it has served others in
+ * between.
+ */
+const UNREADABLE_ROUNDS = 5;
 
 export interface ObjectOptions extends RetryOptions {
   readonly address: string;

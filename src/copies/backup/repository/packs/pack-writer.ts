@@ -3,18 +3,18 @@ import { Buffer } from 'node:buffer';
 import type { Random } from '../../../../base/async/clock.js';
 import { totalLength } from '../../../../base/data/bytes.js';
 import { asOperatingError, type OperatingError } from '../../../../base/errors.js';
-import {
-  DATA_FRAME_BYTES,
-  ENCODE_BYTES,
-  ENCODES_MAX,
-  PACK_BYTES,
-  PACK_CONTENT_BYTES,
-  UPLOADS_MAX,
-} from '../../limits.js';
+import { MiB } from '../../../../base/limits.js';
+import { DATA_FRAME_BYTES, PACK_BYTES, UPLOADS_MAX } from '../../limits.js';
 import type { Objects } from './objects.js';
 import { encodeIndex, type PackExtent, newPackId, type PackId, packKey, type PackRanges } from './pack-format.js';
 import { computePackParity } from './parity.js';
 import { encodeFrames, type PackSealer, storedBytesMax } from './sealer.js';
+
+/** Content that compresses very well closes a pack at this size, which keeps its index within the first read. */
+const PACK_CONTENT_BYTES = 64 * MiB;
+/** The content of one call to the codec's threads, and the calls at a time for one pack. */
+const ENCODE_BYTES = 1 * MiB;
+const ENCODES_MAX = 4;
 
 /** Work that runs beside its caller. The first failure is thrown by every later `below`. */
 export class Pending {

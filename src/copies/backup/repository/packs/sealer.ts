@@ -6,8 +6,10 @@ import { PoolKeys } from '../../../../base/crypto/pool-keys.js';
 import { ByteWriter } from '../../../../base/data/bytes.js';
 import { errnoName, OperatingError } from '../../../../base/errors.js';
 import { nativeIo } from '../../../../base/native/native-io.js';
-import { BLOCK_BYTES_MAX, COMPRESSION_LEVEL } from '../../limits.js';
+import { BLOCK_BYTES_MAX } from '../../limits.js';
 
+/** The zstd level of packs, which is zstd's own default. */
+const COMPRESSION_LEVEL = 3;
 export const SALT_BYTES = 16;
 const TAG_BYTES = 16;
 const BLOCK_FRAME_BYTES = 65_536;

@@ -11,15 +11,24 @@
  *     neither                   refused with the candidates, or taken with a note if there is no other
  */
 import { refuse } from '../../../../base/errors.js';
-import { DAY_SECONDS } from '../../../../base/limits.js';
+import { DAY_SECONDS, MiB, KiB } from '../../../../base/limits.js';
 import { plural } from '../../../../base/plural.js';
 import { formatMoment } from '../../../../base/values/moment.js';
 import { formatBytes } from '../../../../base/values/size.js';
 import type { PointReport } from '../../common/results.js';
 import type { BackupDestination } from '../../destinations/destination.js';
-import { FAR_SMALLER } from '../../limits.js';
 import { listPoints, type PointList } from './list-points.js';
 
+/**
+ * A point is far smaller than another if it has under half of its files or bytes, or under a tenth of its bytes. The
+ * least losses keep small trees quiet. A size that has lasted for `lastsSeconds` is taken to be meant.
+ */
+const FAR_SMALLER = {
+  halfFilesMin: 10,
+  halfBytesMin: 1024 * MiB,
+  tenthBytesMin: 64 * KiB,
+  lastsSeconds: 30 * DAY_SECONDS,
+} as const;
 /** A refusal describes this many pools, each by this many digits of its id. */
 const POOLS_SHOWN = 8;
 const ID_DIGITS = 8;

@@ -5,7 +5,12 @@ import { parseDefinitions } from '../../common/carried-definitions.js';
 import type { PointReport } from '../../common/results.js';
 import { shown } from '../../common/backup-context.js';
 import type { BackupDestination } from '../../destinations/destination.js';
-import { MIRROR_POINTS_EXAMINED } from '../../limits.js';
+
+/**
+ * How many of a mirror's newest points a listing examines, if a sound one is among them. Each takes a round trip, and
+ * these reach back over a day of hourly runs.
+ */
+export const MIRROR_POINTS_EXAMINED = 32;
 
 export interface PointList {
   /** Oldest first. */

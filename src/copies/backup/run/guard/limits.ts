@@ -40,8 +40,6 @@ export const BASELINES_MAX = 20;
 export const FOLDERS_MAX = 24;
 /** The top folders whose losses one run sums up separately, and as many below them. */
 export const COMPARED_FOLDERS_MAX = 4096;
-/** The directories whose ancestors a comparison remembers. */
-export const CACHED_DIRECTORIES_MAX = 16_384;
 
 /** Each further change that is not confirmed keeps another snapshot of the backup, up to this number. */
 export const HELD_BASES_MAX = 16;

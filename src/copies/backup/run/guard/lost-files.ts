@@ -16,7 +16,9 @@ import type { Ino } from '../../../../engine/namespace/api/namespace.js';
 import type { NamePlace, NodeLink, StructureChange } from '../../../../engine/namespace/api/tree-changes.js';
 import { hasName, type InodeRow } from '../../../../metadata/index/schema/inode-row.js';
 import { direntKey } from '../../../../metadata/index/schema/tables.js';
-import { CACHED_DIRECTORIES_MAX } from './limits.js';
+
+/** The directories whose ancestors a comparison remembers. */
+const CACHED_DIRECTORIES_MAX = 16_384;
 
 /** One file that a folder has lost between two snapshots, and how. */
 export interface GuardedFileLoss {

@@ -1,6 +1,6 @@
 /** A new pool meets the points of the pool that it replaces, in a repository and in a mirror. */
 import t from 'tap';
-import { MIRROR_POINTS_EXAMINED } from '../../../../../src/copies/backup/limits.js';
+import { MIRROR_POINTS_EXAMINED } from '../../../../../src/copies/backup/restore/points/list-points.js';
 import { findPredecessor } from '../../../../../src/copies/backup/restore/points/predecessor.js';
 import { ROOT } from '../../../../engine/namespace/fixture.js';
 import { pointsOf, restored, withStore } from '../../damage-support.js';
