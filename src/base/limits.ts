@@ -1,7 +1,4 @@
-/**
- * The units and the bounds that several services share. A bound of a single service is in the `limits.ts` of that
- * service.
- */
+/** The units, and the bounds that several parts of the program share. */
 export const KiB = 1024;
 export const MiB = 1024 * KiB;
 export const GiB = 1024 * MiB;

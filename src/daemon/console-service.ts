@@ -8,8 +8,9 @@ import type { LoginReport } from '../admin/api/operation-context.js';
 import { type OperationCall, isChange, ACCESS } from '../admin/api/operation.js';
 import type { OperationTable } from '../admin/api/table.js';
 import { openSelection } from '../admin/backups/browsing.js';
-import { systemClock, systemRandom } from '../base/async/clock.js';
+import { systemClock, systemRandom, type Clock } from '../base/async/clock.js';
 import { isErrno, OperatingError, refuse } from '../base/errors.js';
+import { SharedStatus } from '../admin/monitoring/health/shared-status.js';
 import type { ConsoleSettings } from '../pool/config/console-settings.js';
 import { ownUid } from '../pool/config/folders.js';
 import { DEFAULT_REGION } from '../pool/config/s3-settings.js';
@@ -30,7 +31,35 @@ import type { PartitionFront } from '../cluster/node/partition/front.js';
 import type { BackupService } from '../copies/backup/backup-service.js';
 import type { Pool } from '../pool/pool.js';
 import { ConsoleTasks } from './console-tasks.js';
-import { Readiness } from './readiness.js';
+
+const FRESH_MS = 1000;
+/** A load balancer usually waits five seconds. */
+const WAIT_MS = 4000;
+
+/**
+ * Answers /healthz from the pool's status. Anyone can ask, so the requests share one status, which is at most a second
+ * old.
+ */
+class Readiness {
+  readonly #shared: SharedStatus;
+  #serving = false;
+  #expiresMs = 0;
+
+  constructor(
+    status: () => Promise<StatusReport>,
+    private readonly clock: Clock,
+  ) {
+    this.#shared = new SharedStatus(status, clock);
+  }
+
+  async isServing(): Promise<boolean> {
+    if (this.clock.monotonicMs() < this.#expiresMs) return this.#serving;
+    const status = await this.#shared.next(WAIT_MS);
+    this.#serving = status !== undefined && status.health !== 'failing';
+    this.#expiresMs = this.clock.monotonicMs() + FRESH_MS;
+    return this.#serving;
+  }
+}
 
 export interface ConsoleServiceOptions extends ConsoleRunnerOptions {
   readonly pool: Pool;

@@ -6,12 +6,15 @@ import { readFile, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Command } from 'commander';
 import { packageRoot } from '../base/package-root.js';
-import { DEBIAN_FOLDER } from '../base/packaged-layout.js';
+import { DEBIAN_FOLDER, DEBIAN_COMMAND } from '../base/packaged-layout.js';
+import { HELPERS, PACKAGE_MARK } from '../cli/commands/mounting/install-helper.js';
+import { buildUnits, type Unit } from '../cli/commands/mounting/service-units.js';
 import { completionScript } from '../cli/completion/scripts.js';
+import { resolveUserFolders } from '../pool/config/folders.js';
+import { unitNames } from '../pool/config/units.js';
 import { readPackageManifest } from './licences.js';
 import { manPages } from './man-pages.js';
 import type { ProgramFiles } from './program-files.js';
-import { addSystemFiles } from './system-files.js';
 import { filesBelow, publish, runTool, PackageTree } from './tree.js';
 
 const DOCUMENTS = '/usr/share/doc/ostraka';
@@ -22,6 +25,13 @@ const DESCRIPTION = `file system on several disks that survives disk failures
  in the background. With six disks, any two can fail.
  .
  The package contains its own copies of Node.js and of its libraries.`;
+const COMMAND = `#!/bin/sh
+root=$(command -p readlink -e ${DEBIAN_FOLDER}/current) || {
+  echo 'ostraka: the package is not configured. Run "dpkg --configure ostraka".' >&2
+  exit 1
+}
+exec "$root/ostraka" "$@"
+`;
 
 export interface PackageRelease {
   /** The Debian version, such as 0.2.0-1. */
@@ -134,4 +144,47 @@ export async function buildPackage(
   await addControlFiles(tree, release, files.architecture, await libraryPackages(work, files));
   const path = join(out, `ostraka_${release.version}_${files.architecture}.deb`);
   return publish(path, (temporary) => runTool('dpkg-deb', ['--root-owner-group', '--build', tree.root, temporary]));
+}
+
+/** Returns the units that `ostraka systemd install` would write, as templates for a pool of root at /srv/NAME. */
+function templateUnits(): Unit[] {
+  const pool = 'INSTANCE';
+  const { config, state } = resolveUserFolders({}, 0);
+  const units = buildUnits({
+    pool,
+    mountpoint: `/srv/${pool}`,
+    mountOptions: '',
+    diskMounts: [],
+    folders: [config, state],
+    command: [DEBIAN_COMMAND],
+    environment: {},
+    user: false,
+    key: {},
+  });
+  const head =
+    '# "ostraka systemd install" writes a unit for one pool, which takes precedence over this template.\n[Unit]\n';
+  const { service, scrub } = unitNames(pool);
+  return units.map(({ name, text }) => {
+    let body = text.slice(text.indexOf('[Unit]\n') + '[Unit]\n'.length);
+    if (name === service) body = `After=local-fs.target\n${body}`;
+    // A scrub of an unmounted pool locks its disks, which could make a mount from /etc/fstab fail at boot.
+    if (name === scrub) {
+      body = body.replace(
+        'ExecStart=',
+        `ExecCondition=findmnt --types fuse.ostraka,fuseblk.ostraka --source ${pool}\n$&`,
+      );
+    }
+    return {
+      name: name.replace(pool, ''),
+      text: `${head}Documentation=man:ostraka-systemd(1)\n${body.replaceAll(pool, '%i')}`,
+    };
+  });
+}
+
+async function addSystemFiles(tree: PackageTree): Promise<void> {
+  await tree.write(DEBIAN_COMMAND, COMMAND, 0o755);
+  for (const [name, verb] of Object.entries(HELPERS)) {
+    await tree.write(`/usr/sbin/${name}`, `#!/bin/sh\n${PACKAGE_MARK}\nexec ${DEBIAN_COMMAND} ${verb} "$@"\n`, 0o755);
+  }
+  for (const { name, text } of templateUnits()) await tree.write(`/lib/systemd/system/${name}`, text);
 }

@@ -6,10 +6,10 @@ import { lstat, mkdir, readFile, readlink, rename, writeFile } from 'node:fs/pro
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { packageRoot } from '../../src/base/package-root.js';
+import { nativeOpener } from '../../src/data/disk/places.js';
 import { inspectDisk } from '../../src/pool/members/inspect.js';
 import { withDirectory } from '../../src/data/disk/identity/disk-opener.js';
 import { systemClock } from '../../src/base/async/clock.js';
-import { nativeOpener } from '../../src/data/disk/open-disk-set.js';
 import { addFeatures } from '../../src/data/disk/identity/superblock-file.js';
 import { fingerprint } from '../pool/copied-pool.js';
 import { TestPool, until } from '../support/pool.js';

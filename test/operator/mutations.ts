@@ -57,7 +57,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'a backup run does not verify its copy',
-    file: 'src/copies/backup/run/verify.ts',
+    file: 'src/copies/backup/run/backup-run.ts',
     fixed: 'run.repairedObjects += await new Verification(backupContext, destination, record).afterRun(',
     broken: 'void (',
     seed: 30,

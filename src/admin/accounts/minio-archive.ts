@@ -3,13 +3,15 @@
  * the value.
  */
 import type { Buffer } from 'node:buffer';
+import { buffer } from 'node:stream/consumers';
+import { crc32 } from 'node:zlib';
 import * as v from 'valibot';
+import yauzl from 'yauzl';
 import type { Clock } from '../../base/async/clock.js';
 import { text, type Infer } from '../../base/data/schemas.js';
-import { refuse } from '../../base/errors.js';
+import { refuse, crashOnBug, OperatingError } from '../../base/errors.js';
 import { printable } from '../../base/printable.js';
 import { measureJson } from '../../base/values/json-shape.js';
-import { unzip } from './zip.js';
 
 /** The files of an archive of MinIO's accounts, once they are unpacked. */
 const IAM_FILES_BYTES_MAX = 32 * 1024 * 1024;
@@ -102,4 +104,37 @@ export async function readMinioArchive(bytes: Buffer, clock: Clock): Promise<Min
   if (parsed.success) return parsed.output;
   const place = printable(v.getDotPath(parsed.issues[0]) ?? 'its top');
   return refuse('EINVAL', `the archive has an invalid value at ${place}`, HINT);
+}
+
+/**
+ * Returns those of the named files that the archive has. The library stops at a file that is longer than its stated
+ * size. Each file's CRC is verified, because a changed bit could turn a Deny into something else.
+ * @throws OperatingError EFBIG; EINVAL, with the hint
+ */
+async function unzip(
+  bytes: Buffer,
+  names: readonly string[],
+  bytesMax: number,
+  hint: string,
+): Promise<Map<string, Buffer>> {
+  const damaged = (): never => refuse('EINVAL', 'the file is not a zip archive, or it is damaged', hint);
+  const files = new Map<string, Buffer>();
+  let totalBytes = 0;
+  try {
+    const zip = await yauzl.fromBufferPromise(bytes);
+    for await (const entry of zip.eachEntry()) {
+      if (!names.includes(entry.fileName)) continue;
+      totalBytes += entry.uncompressedSize;
+      if (totalBytes > bytesMax) refuse('EFBIG', `the files in the archive have more than ${bytesMax} bytes`);
+      const content = await buffer(await zip.openReadStreamPromise(entry));
+      if (crc32(content) !== entry.crc32) damaged();
+      files.set(entry.fileName, content);
+    }
+  } catch (error) {
+    if (error instanceof OperatingError) throw error;
+    // The library reports some wrong offsets with a RangeError.
+    if (!(error instanceof RangeError)) crashOnBug(error);
+    damaged();
+  }
+  return files;
 }

@@ -1,22 +1,28 @@
 /** The operation that restores a backup. */
 import * as v from 'valibot';
 import { about, integer, text, flag } from '../../base/data/schemas.js';
-import { asOperatingError, refuse } from '../../base/errors.js';
+import { asOperatingError, refuse, OperatingError } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
+import { formatCode } from '../../base/values/code.js';
 import type { OpenPart } from '../../copies/backup/restore/partitions/choose-parts.js';
 import { normaliseDestination, openDestination } from '../../copies/backup/destinations/open-destination.js';
 import type { ReceiveResult } from '../../copies/backup/common/results.js';
 import { destinationKind } from '../../copies/backup/destinations/kinds.js';
+import type { Definer } from '../../copies/backup/restore/restored-definitions.js';
 import { partAddress } from '../../copies/backup/transfer/part-address.js';
+import { parseAccess } from '../../copies/targets/access.js';
 import { choosePaths } from '../../engine/namespace/api/included-paths.js';
 import type { Undo } from '../../engine/namespace/api/undo.js';
+import { parseQuotaOwner } from '../../metadata/index/schema/quota-row.js';
+import { checkDefinition } from '../../pool/members/class-disks.js';
+import { requireMembershipChanger } from '../api/members.js';
+import type { OperationContext, RestOfCluster } from '../api/operation-context.js';
 import { operation } from '../api/operation.js';
 import { refuseForeignBucket } from '../api/paths.js';
 import { spelledInPool } from '../api/spelled-paths.js';
 import { dryRunField, overwriteField, undoReport } from '../api/undo.js';
 import { SECONDS_MAX } from '../limits.js';
 import { ServerConfigurer } from './configurer.js';
-import { createDefiner } from './definer.js';
 import { knownDamage, ownBackup } from './own-backup.js';
 import { TransferTask } from './transfer-task.js';
 import {
@@ -31,6 +37,8 @@ import {
   paths,
   parseBackupPaths,
 } from './fields.js';
+
+const classNamesSchema = v.object({ classes: v.nullish(v.array(v.object({ name: text })), []) });
 
 export const restoreOperations = [
   operation({
@@ -150,3 +158,53 @@ export const restoreOperations = [
     },
   }),
 ];
+
+type Ask = (request: Parameters<RestOfCluster['ask']>[1]) => Promise<unknown>;
+
+async function inOthers({ cluster }: OperationContext, define: (ask: Ask) => Promise<unknown>): Promise<void> {
+  if (cluster === undefined) return;
+  for (let partition = 0; partition < cluster.partitions(); partition++) {
+    if (partition === cluster.partition) continue;
+    await define((request) => cluster.ask(partition, request)).catch((thrown: unknown) => {
+      const { code, message } = asOperatingError(thrown);
+      if (code !== 'EEXIST') throw new OperatingError(code, `partition ${partition} has not taken it: ${message}`);
+    });
+  }
+}
+
+/**
+ * Gives a pool the definitions that a restore brings. In a cluster every partition gets them, as it does from the
+ * commands.
+ */
+function createDefiner(context: OperationContext): Definer {
+  const { pool, targets } = context;
+  return {
+    async defineClass(wanted) {
+      const members = requireMembershipChanger(pool, 'storage classes cannot be changed');
+      await members.exclusively(async () => {
+        checkDefinition(pool.namespace.classes.defined, wanted, members.membership.members);
+        await members.defineClass(wanted);
+      });
+      const { name, compressionLevel: compression, group: disks } = wanted;
+      await inOthers(context, async (ask) => {
+        const status = await ask({ verb: 'status' });
+        const { classes } = v.parse(classNamesSchema, status);
+        if (classes.some((each) => each.name === name)) return;
+        await ask({ verb: 'class-define', name, code: formatCode(wanted), compression, disks });
+      });
+    },
+    async setOwnerQuota(owner, limits) {
+      await pool.namespace.ownerQuotas.set(owner, limits);
+      const { kind, name } = parseQuotaOwner(owner);
+      const whose = { [kind]: kind === 'user' ? name : Number(name) };
+      await inOthers(context, (ask) =>
+        ask({ verb: 'quota-owner-set', ...whose, bytes: limits.bytesMax, inodes: limits.inodesMax }),
+      );
+    },
+    async addTarget(name, json, { buckets, backlogMax: backlog }) {
+      const access = parseAccess(json);
+      await targets.add(name, access, { buckets, backlogMax: backlog }, false);
+      await inOthers(context, (ask) => ask({ verb: 'target-add', name, ...access, buckets, backlog }));
+    },
+  };
+}

@@ -9,9 +9,82 @@
  */
 import { builtPath, loadNative } from './load-native.js';
 import type { NativeChunks, NativeMessages } from './native-chunks.js';
-import type { NativeEntries } from './native-entries.js';
 import type { NativeMd5 } from './native-md5.js';
-import type { NativeWorkers } from './native-workers.js';
+
+/**
+ * The typed bindings of what the daemon shares with its worker processes: listening sockets, and memory. A negative
+ * number is an errno.
+ */
+interface NativeWorkers {
+  /**
+   * Returns the descriptor of a new listening socket. It does not block, and is closed on execve(2).
+   * @param address a numeric IP address, or the absolute path of a Unix socket
+   */
+  listenOn(address: string, port: number, backlog: number): number;
+  /**
+   * Sets close-on-exec on an inherited listening socket. Returns its port, or 0 for a Unix socket. It fails for any
+   * other descriptor.
+   */
+  adoptListener(descriptor: number): number;
+  /** Returns the descriptor of the next connection, or -EAGAIN if none is waiting. */
+  accept(listener: number): number;
+  /**
+   * Resolves when a connection is waiting, which another process may take first. A thread makes one such call at a
+   * time.
+   */
+  awaitConnection(listener: number): Promise<number | undefined>;
+  /** Makes the call of `awaitConnection` resolve. It must precede the closing of the socket. */
+  stopAwaitingConnection(): void;
+  /**
+   * Maps a range of a file from `createMemoryFile`, until the result is collected. Its pages are allocated when they
+   * are first used.
+   * @param grows whether the file is extended if it ends earlier
+   */
+  mapMemoryFile(descriptor: number, offset: number, bytes: number, grows: boolean): ArrayBuffer | number;
+  /** Allocates the huge pages that lie wholly within `memory`, a view of a mapped memory file, if the kernel can. */
+  takeHugePages(memory: Uint8Array): void;
+  /**
+   * Frees the pages that lie wholly within `memory`, a view of a mapped memory file (madvise(2), MADV_REMOVE). All
+   * processes then read zeros there.
+   */
+  removePages(memory: Uint8Array): void;
+  /** Asks the kernel to kill this process when its parent ends. */
+  endWithParent(): void;
+}
+
+/**
+ * The calls that make entries in an open directory. They block, so only a command may use them. Each returns a negative
+ * errno if it fails. None follows a symbolic link, or replaces an entry.
+ *
+ * A name has one character for each byte. One with a slash or a NUL, or "..", throws a TypeError. In the calls that set
+ * an attribute, the empty name stands for the descriptor itself.
+ */
+interface NativeEntries {
+  /** Returns a descriptor. A new file has the mode 600. */
+  openEntry(fd: number, name: string, flags: number): number;
+  /** Makes a directory, a symbolic link or a special file, as the type in `mode` says. Only its owner has access. */
+  makeEntry(fd: number, name: string, mode: number, device: number, target: string): number;
+  linkEntry(fd: number, name: string, toFd: number, toName: string): number;
+  moveEntry(fd: number, name: string, toFd: number, toName: string): number;
+  removeEntry(fd: number, name: string, isDirectory: boolean): number;
+  entryMode(fd: number, name: string): number;
+  /** An id of -1 stays as it is. */
+  setEntryOwner(fd: number, name: string, uid: number, gid: number): number;
+  setEntryMode(fd: number, name: string, mode: number): number;
+  setEntryTimes(
+    fd: number,
+    name: string,
+    accessSeconds: number,
+    accessNanoseconds: number,
+    modifiedSeconds: number,
+    modifiedNanoseconds: number,
+  ): number;
+  setEntryXattr(fd: number, name: string, key: string, value: Uint8Array): number;
+  /** Takes an exclusive lock until the descriptor is closed. It fails with EAGAIN if another one holds it. */
+  lockDescriptor(fd: number): number;
+  /** Since Linux 5.8, it also reports the writes that have failed since the descriptor was opened. */
+  syncFileSystem(fd: number): number;
+}
 
 /** Identifies a disk's queues and threads. A handle is never reused. */
 export type DiskHandle = number & { readonly brand: 'disk handle' };

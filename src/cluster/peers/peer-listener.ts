@@ -6,10 +6,10 @@ import { createServer, type Server, type TLSSocket } from 'node:tls';
 import type { Clock } from '../../base/async/clock.js';
 import { MessageStream } from '../../base/async/message-stream.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
+import { ChunkQueue, freePiece } from '../../base/data/chunk-queue.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { FIRST_LINE_BYTES_MAX, HANDSHAKE_MS, KEEP_ALIVE_MS } from './limits.js';
-import { relay } from './relay.js';
 import {
   ACCEPTED,
   connectLocally,
@@ -30,6 +30,8 @@ const HANDSHAKES_MAX = 1024;
 const PEER_CONNECTIONS_MAX = 16_384;
 /** The listener logs at most one refused stranger in this time. */
 const STRANGER_LOG_MS = 60_000;
+/** The listener stops reading one side of a stream while the other has not taken this much. */
+const RELAY_BYTES_MAX = 256 * 1024;
 
 export interface PeerListenerOptions {
   readonly host: string;
@@ -185,4 +187,31 @@ export async function listenForPeers(options: PeerListenerOptions): Promise<Peer
   const listener = new Listener(options);
   await listener.listen();
   return listener;
+}
+
+/**
+ * Copies one direction of a stream, and ends `to` after the last byte of `from`. What arrives once `to` has closed is
+ * dropped. Unlike `pipe`, it joins small chunks and leaves no garbage.
+ */
+function relay(from: Socket, to: Socket): void {
+  const write = (piece: Buffer): void => {
+    to.write(piece, (error) => {
+      if (!error && !to.destroyed) freePiece(piece);
+      if (to.writableLength <= RELAY_BYTES_MAX) from.resume();
+    });
+  };
+  const flush = (): void => {
+    if (!to.writable) return queue.clear();
+    for (let piece = queue.shift(); piece !== undefined; piece = queue.shift()) write(piece);
+    if (to.writableLength > RELAY_BYTES_MAX) from.pause();
+  };
+  const queue = new ChunkQueue(flush);
+  const end = (): void => {
+    flush();
+    to.end();
+  };
+  from.on('end', end).on('close', end);
+  from.on('data', (chunk: Buffer) => queue.push(chunk)).resume();
+  to.on('close', () => from.resume());
+  if (from.readableEnded) end();
 }

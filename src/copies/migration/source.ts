@@ -4,6 +4,7 @@
  */
 import { setMaxListeners } from 'node:events';
 import type { IncomingMessage } from 'node:http';
+import { isIP } from 'node:net';
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, OperatingError, refuse, type ErrnoName } from '../../base/errors.js';
 import { httpFailure, readBody } from '../../base/net/http.js';
@@ -17,7 +18,6 @@ import { XML_BYTES_MAX } from '../../frontend/s3/protocol/limits.js';
 import { readXml, type XmlElement } from '../../frontend/s3/protocol/xml.js';
 import { renewedKeys, type SourceAccess } from './access.js';
 import { REASON_CHARACTERS_MAX, RETRY_PAUSES_MS } from './limits.js';
-import { redirected } from './redirects.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 /** A request may be sent to another endpoint, and learn only there for which region it must be signed. */
@@ -26,6 +26,7 @@ const REDIRECTS_MAX = 3;
 const SILENCE_MS = 60_000;
 /** The limit on the headers of a response. An object's metadata may be far larger than Node allows by default. */
 const HEADER_BYTES_MAX = 128 * 1024;
+const AWS_HOST = /^(s3(?:-fips)?(?:\.dualstack)?)(?:[.-][a-z\d-]+)?(\.amazonaws\.com(?:\.cn)?)$/;
 
 export interface SourceRequest {
   readonly method?: 'HEAD';
@@ -301,4 +302,33 @@ export function ifAbsent(thrown: unknown): undefined {
   ) {
     throw thrown;
   }
+}
+
+/** Where a response of the source says that a bucket is. */
+interface Redirect {
+  readonly bucket: string;
+  readonly region: string | undefined;
+  /** The host that the error document or the Location header names. It may begin with the bucket's name. */
+  readonly host: string | undefined;
+}
+
+/**
+ * Returns the endpoint to which a redirect leads. Returns undefined if the redirect must not be followed. The protocol
+ * never changes. A request can carry a session token, so it stays within the source's domain.
+ */
+export function redirected(from: URL, { bucket, region, host }: Redirect, present = from): URL | undefined {
+  // AWS may name an endpoint that serves the bucket only as a virtual host.
+  const regional =
+    region !== undefined && AWS_HOST.test(from.host) ? from.host.replace(AWS_HOST, `$1.${region}$2`) : undefined;
+  const named = regional ?? (host?.startsWith(`${bucket}.`) === true ? host.slice(bucket.length + 1) : host);
+  if (named === undefined) return present;
+  if (!/^[\w.:[\]-]+$/.test(named) || !URL.canParse(`${from.protocol}//${named}`)) return undefined;
+  const to = new URL(`${from.protocol}//${named}`);
+  if (from.hostname.includes('.amazonaws.com')) return AWS_HOST.test(to.host) ? to : undefined;
+  const labels = from.hostname.split('.');
+  const domain = labels.slice(labels.length > 2 ? 1 : 0).join('.');
+  return to.hostname === from.hostname ||
+    (isIP(from.hostname) === 0 && labels.length > 1 && to.hostname.endsWith(`.${domain}`))
+    ? to
+    : undefined;
 }

@@ -4,6 +4,7 @@
  */
 import { Buffer, isUtf8 } from 'node:buffer';
 import { setMaxListeners } from 'node:events';
+import type { ClientRequest } from 'node:http';
 import type { Clock } from '../../base/async/clock.js';
 import { computeMd5 } from '../../base/crypto/md5.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
@@ -19,6 +20,7 @@ import {
   BucketHttp,
   type BucketHttpCall,
   withDocument,
+  type RequestBody,
 } from '../../data/disk/s3/bucket-http.js';
 import { settingCall } from '../../data/disk/s3/bucket-settings.js';
 import type { StoreCredentials } from '../../data/disk/s3/credentials.js';
@@ -30,7 +32,8 @@ import {
   StoreError,
 } from '../../data/disk/s3/failures.js';
 import { CONTINUE_BYTES_MIN } from '../../data/disk/s3/limits.js';
-import { plainAttempt } from '../../data/disk/s3/requests.js';
+import { plainAttempt, type Attempt } from '../../data/disk/s3/requests.js';
+import { awaitContinue } from '../../data/disk/s3/upload-body.js';
 import { REPLICA_HEADER } from '../../frontend/s3/events/cause.js';
 import { metadataHeaders, TAG_COUNT } from '../../frontend/s3/calls/metadata.js';
 import { copiedTags, objectTags } from '../../frontend/s3/protocol/tags.js';
@@ -40,7 +43,6 @@ import type { ObjectInfo, ObjectReader } from '../../engine/namespace/api/object
 import { type ReplicatedObject, copyLock, copyTags, inForce, isUnsupportedByTarget, MODES } from './copy-settings.js';
 import { COMPLETION_SILENCE_MS, SILENCE_MS } from './limits.js';
 import { Watchdog } from './sender.js';
-import { StreamedBody } from './streamed-body.js';
 import { ignoreInCleanup } from '../../base/expected-errors.js';
 
 /** A file that the mount has written is copied in parts of this size, or larger ones if it would have too many. */
@@ -49,6 +51,38 @@ const PARTS_MAX = 10_000;
 /** A part is sent this often before the whole copy starts again. */
 const PART_ATTEMPTS_MAX = 4;
 const PART_BACKOFF = { firstMs: 500, maxMs: 1500 };
+
+/** Sends the content of a version while it is being read. */
+class StreamedBody implements RequestBody {
+  /** Why the content could not be read. The request then fails too. */
+  readFailure: OperatingError | undefined;
+
+  constructor(
+    private readonly pieces: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+    readonly bytes: number,
+    private readonly clock: Clock,
+  ) {}
+
+  async send(request: ClientRequest, attempt: Attempt): Promise<void> {
+    if (request.hasHeader('expect') && !(await awaitContinue(request, this.clock, attempt.received))) return;
+    let leftBytes = this.bytes;
+    try {
+      for await (const piece of this.pieces) {
+        if (request.destroyed) return;
+        const written = new Promise((resolve) => request.write(piece, resolve));
+        leftBytes -= piece.length;
+        // An answer that arrives before the end of the request would cost the connection.
+        if (leftBytes <= 0) break;
+        await written;
+        attempt.sent();
+      }
+      request.end();
+    } catch (thrown) {
+      this.readFailure = asOperatingError(thrown);
+      request.destroy(this.readFailure);
+    }
+  }
+}
 
 type Headers = Readonly<Record<string, string>>;
 

@@ -9,7 +9,7 @@ import { failureLog, type FailureLog } from '../fuse/session/failure-log.js';
 import { ConditionVariable } from '../../base/async/waiting.js';
 import type { Clock } from '../../base/async/clock.js';
 import type { Traffic } from '../../base/data/traffic.js';
-import { crashOnBug, errnoNumber } from '../../base/errors.js';
+import { crashOnBug, errnoNumber, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { classifyFailure } from '../fuse/wire/errors.js';
 import { RequestMeters } from '../fuse/session/meters.js';
@@ -24,7 +24,6 @@ import {
   type FuseNativeOperation,
 } from './library.js';
 import { AttributeOperations, NameOperations, type FuseNativeContext } from './operations.js';
-import { modifiedMs } from './record.js';
 import { joinLength, statfsNumbers, statNumbers, wide } from './values.js';
 
 /** The kernel's request behind each operation. */
@@ -62,6 +61,8 @@ const OPCODES: Readonly<Record<FuseNativeOperation, number>> = {
 };
 
 const ENOTCONN = errnoNumber('ENOTCONN');
+const ATIME_AT = 104;
+const MTIME_AT = 112;
 
 /** The arguments of a signal function after the record: the result, then any values. */
 type Values = readonly [result: number, ...values: unknown[]];
@@ -342,4 +343,19 @@ export class Server {
       }
     }
   }
+}
+
+/**
+ * Returns the mtime of a call of utimens, in milliseconds since 1970. fuse-native 2.2.6 passes the access time twice.
+ * The right value follows it in the call's record, a fuse_thread_locals_t. The offsets assume 64-bit pointers.
+ * @throws OperatingError EIO if the record does not have the expected layout
+ */
+export function modifiedMs(record: Buffer, atimeMs: bigint): bigint {
+  if (record.length < MTIME_AT + 8 || record.readBigInt64LE(ATIME_AT) !== atimeMs) {
+    throw new OperatingError(
+      'EIO',
+      'cannot set file times: the installed fuse-native does not have the memory layout of version 2.2.6',
+    );
+  }
+  return record.readBigInt64LE(MTIME_AT);
 }

@@ -14,8 +14,7 @@ export const READ_CACHE_BYTES_MAX = 32 * MiB;
 export const AUDIT_BYTES_DEFAULT = 256 * MiB;
 
 /**
- * The least size of the audit log. With it, the smallest file of the audit log still holds the longest line
- * (monitoring/audit/limits.ts).
+ * The least size of the audit log. With it, the smallest file of the audit log still holds the longest line.
  */
 export const AUDIT_BYTES_MIN = 8 * MiB;
 export const AUDIT_BYTES_MAX = 1024 * GiB;

@@ -251,7 +251,7 @@ export class BackupJobs {
     let result = await write(false).catch((thrown: unknown) => {
       if (this.#refusal?.code !== 'ENOSPC') throw thrown;
     });
-    // A full pool keeps room for one more backup (index-backup-room.ts).
+    // A full pool keeps room for one more backup (index-backup-renewal.ts).
     if (result === undefined || (this.#refusal?.code === 'ENOSPC' && result.disks.length < this.#copiesWanted())) {
       result = await write(true);
     }

@@ -1,6 +1,6 @@
 /** Shows one folder: its path, the ways to look at it, its entries, and the dialogs that these open. */
 import type { ComponentChildren } from 'preact';
-import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
+import { useEffect, useMemo, useRef, useState, useLayoutEffect } from 'preact/hooks';
 import { hasCode } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { Checkbox, TextField } from '../ui/field.js';
@@ -14,7 +14,6 @@ import { FileDialog, type FileDialogAction } from './file-dialog.js';
 import { MoveDialog, RenameDialog } from './move-dialogs.js';
 import { shownName, type BrowserPath } from '../ui/names.js';
 import { usePages } from './pages.js';
-import { ROWS_STEP, usePlace } from './place.js';
 import { RestoreFileDialog } from './restore-dialogs.js';
 import { ShareDialog } from './share-dialog.js';
 import { type FileSource, type Item, type View } from './source.js';
@@ -23,6 +22,12 @@ import { type FileSource, type Item, type View } from './source.js';
 const SORTED_PAGES = 40;
 /** More rows at once would freeze the page for seconds. */
 const ALL_ROWS_MAX = 5000;
+/** A slow browser draws this many rows without delay. */
+const ROWS_STEP = 200;
+/** The places of the folders that were seen last. */
+const PLACES_MAX = 100;
+
+const places = new Map<string, { rows: number; top: number }>();
 
 interface FolderProps {
   readonly source: FileSource;
@@ -214,4 +219,24 @@ export function Folder({ source, view, top, snapshotSelector, onGoTo }: FolderPr
       {renderDialog()}
     </Card>
   );
+}
+
+/** Returns the number of rows to show, and the function that changes it. @param isShown the rows are on the page */
+function usePlace(folder: string, isShown: boolean): readonly [number, (rows: number) => void] {
+  const [place] = useState(() => places.get(folder) ?? { rows: ROWS_STEP, top: 0 });
+  const [rows, setRows] = useState(place.rows);
+  useEffect(() => {
+    place.rows = rows;
+    places.delete(folder);
+    places.set(folder, place);
+    for (const old of [...places.keys()].slice(0, -PLACES_MAX)) places.delete(old);
+  }, [rows]);
+  useLayoutEffect(() => {
+    if (!isShown) return undefined;
+    window.scrollTo(0, place.top);
+    const remember = () => (place.top = window.scrollY);
+    window.addEventListener('scroll', remember);
+    return () => window.removeEventListener('scroll', remember);
+  }, [isShown]);
+  return [rows, setRows];
 }

@@ -1,6 +1,6 @@
 /** The Files page. The fragment names the folder, and the snapshot or the deleted files to show. */
 import { useRef, useState } from 'preact/hooks';
-import type { SnapshotReport } from '../../admin/snapshots/reports.js';
+import type { SnapshotReport, ListedSnapshot } from '../../admin/snapshots/reports.js';
 import { partitionName } from '../../pool/config/partition-name.js';
 import { chosenPartition } from '../api/client.js';
 import { controlAll } from '../api/partitions.js';
@@ -20,7 +20,6 @@ import { checkTypedName, NameDialog, SNAPSHOT_DIALOG } from './change-dialogs.js
 import { useDrop, type Chosen } from './drop.js';
 import { zipChoice } from './entry-table.js';
 import './files.css';
-import { gapsText } from './gaps.js';
 import { Folder } from './folder.js';
 import { folderLink, pathOfLink, shownName } from '../ui/names.js';
 import { poolSource } from './pool-source.js';
@@ -29,6 +28,8 @@ import { FileSearch } from './search.js';
 import type { View } from './source.js';
 import { UploadList } from './upload-list.js';
 import { enqueue } from './upload-queue.js';
+
+const PURGED = { running: 'is being purged', done: 'was purged', incomplete: 'was purged in part' } as const;
 
 function SnapshotSelector({ view, snapshots }: { readonly view: View; readonly snapshots: readonly SnapshotReport[] }) {
   if (snapshots.length === 0) return null;
@@ -164,4 +165,17 @@ export function FilesPage({ session, route }: PageProps) {
       )}
     </Page>
   );
+}
+
+/** Returns a sentence for each path that is excluded or purged from a snapshot, and an empty text if it is complete. */
+function gapsText(snapshot: ListedSnapshot | undefined): string {
+  const { excluded = [], purges = [] } = snapshot ?? {};
+  const sentences = excluded.map((path) => `The contents of ${shownName(path)} are excluded from this snapshot.`);
+  for (const { path, at, state } of purges) {
+    const subject = path === null ? 'An unknown path' : shownName(path);
+    sentences.push(
+      `${subject} ${PURGED[state]} from this snapshot${path === null ? '' : ` (${formatLocalTime(at)})`}.`,
+    );
+  }
+  return sentences.join(' ');
 }

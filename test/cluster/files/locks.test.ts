@@ -1,7 +1,7 @@
 /** Tests the locks of fcntl(2) and flock(2) between mounts. */
 import t from 'tap';
 import { wholeLayout } from '../../../src/base/data/bucket-layout.js';
-import { applyLockRequest } from '../../../src/cluster/files/leader/lock-ranges.js';
+import { applyLockRequest } from '../../../src/cluster/files/leader/lock-table.js';
 import { SESSION_MS, RECEIPTS_MS } from '../../../src/cluster/files/leader/sessions.js';
 import { RENEWAL_MS } from '../../../src/cluster/files/limits.js';
 import { finishRestore } from '../../../src/engine/durability/recover/restore.js';

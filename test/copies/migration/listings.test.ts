@@ -5,8 +5,7 @@ import type { AddressInfo } from 'node:net';
 import t, { type Test } from 'tap';
 import { systemClock } from '../../../src/base/async/clock.js';
 import { sourceKeys } from '../../../src/copies/migration/listings.js';
-import { redirected } from '../../../src/copies/migration/redirects.js';
-import { MigrationSource } from '../../../src/copies/migration/source.js';
+import { MigrationSource, redirected } from '../../../src/copies/migration/source.js';
 
 function entry(kind: 'Version' | 'DeleteMarker', key: string, id: string, second: number, isLatest = false): string {
   const time = `<LastModified>2030-01-01T00:00:0${second}Z</LastModified>`;

@@ -12,7 +12,7 @@ import { findPools } from '../../../src/data/disk/identity/find-pools.js';
 import { initialiseDisks } from '../../../src/data/disk/identity/initialise-disks.js';
 import type { Membership } from '../../../src/data/disk/identity/membership.js';
 import { openNativeDirectory } from '../../../src/data/disk/device/native-disk.js';
-import { nativeOpener, openDiskSet } from '../../../src/data/disk/open-disk-set.js';
+import { nativeOpener, openDiskSet } from '../../../src/data/disk/places.js';
 import { failure } from './failure.js';
 
 const opener = nativeOpener(systemClock);

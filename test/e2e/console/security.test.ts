@@ -13,7 +13,7 @@ import { join } from 'node:path';
 import { GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import { TOKEN_HEADER, type SignInAnswer } from '../../../src/frontend/console/api/messages.js';
 import { FileRoutes } from '../../../src/frontend/console/files/routes.js';
-import { ownRoutes } from '../../../src/frontend/console/own-routes.js';
+import { ownRoutes } from '../../../src/frontend/console/server.js';
 import { until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';

@@ -7,7 +7,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { exitCodes } from '../../../src/cli/shared/exit-codes.js';
 import { listMountsAtPath, parseMountTable } from '../../../src/frontend/fuse/mount-table.js';
-import { outlasting } from '../../../src/frontend/fuse/other-mounts.js';
+import { outlasting } from '../../../src/frontend/fuse/mountpoint.js';
 import { detachOtherMounts } from '../../support/mount-namespace.js';
 import { TestPool } from '../../support/pool.js';
 import { run } from '../../support/run.js';

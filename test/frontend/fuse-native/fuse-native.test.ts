@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { OpenFiles } from '../../../src/frontend/fuse-native/open-files.js';
 import { Paths } from '../../../src/frontend/fuse-native/paths.js';
-import { modifiedMs } from '../../../src/frontend/fuse-native/record.js';
+import { modifiedMs } from '../../../src/frontend/fuse-native/server.js';
 import {
   joinLength,
   toStoredName,

@@ -1,6 +1,9 @@
 /** Tests that the offset of a listing keeps its place and its bound. */
 import t from 'tap';
-import { decodeListingOffset, encodeListingOffset } from '../../../src/frontend/fuse/operations/listing-offsets.js';
+import {
+  decodeListingOffset,
+  encodeListingOffset,
+} from '../../../src/frontend/fuse/operations/directory-operations.js';
 
 t.test('each place comes back', async (t) => {
   for (const bound of [2, 3, 1000, 46_000, 2 ** 26 - 1, 2 ** 26, Infinity]) {

@@ -3,18 +3,23 @@
  * description, because that is when the operator needs its serial number. A disk whose device has vanished is reported
  * to the disk set.
  */
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import { systemClock } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import { reportIfBug } from '../../../base/bugs.js';
+import { asOperatingError, isErrno, orElse, type OperatingError } from '../../../base/errors.js';
 import type { Disk } from '../../../data/disk/device/disk.js';
+import { dropCache } from '../../../data/disk/device/media.js';
 import type { DiskSet } from '../../../data/disk/disk-set.js';
+import { readSuperblock } from '../../../data/disk/identity/superblock-file.js';
+import { SUPERBLOCK_FILE } from '../../../data/disk/identity/superblock.js';
 import { physicalDevices } from '../../../pool/members/devices.js';
 import { probeDisk } from '../health/probe.js';
 import type { EventState } from './event-store.js';
 import { identifyDevice, remembering, SYSTEM_PATHS, unanswered, withSmart, type DevicePaths } from './hardware.js';
 import { SMART_INTERVAL_MS } from './limits.js';
 import type { SmartTypes } from './smart-types.js';
-import { mediumFailure, presentDevices } from './vanished-devices.js';
 
 /** How often sysfs is asked whether the disks' devices still exist. */
 const PRESENCE_INTERVAL_MS = 5000;
@@ -125,4 +130,30 @@ export class HardwareWatch {
         : unanswered(known, 'the device of the disk could not be determined');
     }
   }
+}
+
+/**
+ * Returns those of the block devices that exist, have a medium, and have not been given up by their driver. Older
+ * kernels, and any kernel through LUKS or LVM, keep answering from their caches after a device has gone. sysfs shows
+ * the loss without touching a device. Only a read decides, because a RAID array or a moved volume works without it.
+ */
+export async function presentDevices(names: readonly string[], sysfs = '/sys'): Promise<string[]> {
+  const present: string[] = [];
+  for (const name of names) {
+    const read = (path: string): Promise<string> => readFile(join(sysfs, 'block', name, path), 'latin1');
+    const size = await read('size').catch((thrown: unknown) =>
+      isErrno(asOperatingError(thrown), 'ENOENT') ? '0' : 'unknown',
+    );
+    if (size.trim() === '0') continue;
+    const state = await read('device/state').catch(orElse(''));
+    if (!/offline|dead/.test(state)) present.push(name);
+  }
+  return present;
+}
+
+/** Reads the superblock from the medium, and resolves with the error if that fails. */
+function mediumFailure(disk: Disk): Promise<OperatingError | undefined> {
+  return dropCache(disk, SUPERBLOCK_FILE)
+    .then(() => readSuperblock(disk))
+    .then(() => undefined, asOperatingError);
 }

@@ -1,9 +1,11 @@
 /** `ostraka backup add`: defines a backup, and creates its repository. */
+import { shellWordForMessage } from '../../../base/printable.js';
+import { SUBCODES } from '../../../base/subcodes.js';
 import { copiedText, excludedText } from '../../../admin/monitoring/api/copies-text.js';
 import type { DaemonClient } from '../../../admin/operations.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import type { Secret } from '../../../base/crypto/secret.js';
-import { refuse } from '../../../base/errors.js';
+import { refuse, asOperatingError, type OperatingError } from '../../../base/errors.js';
 import { definedPools, readDefinition } from '../../../pool/config/pool-definition.js';
 import { checkBackupName } from '../../../copies/backup/common/definitions.js';
 import { normaliseDestination } from '../../../copies/backup/destinations/open-destination.js';
@@ -11,6 +13,7 @@ import { parseKeep } from '../../../copies/backup/common/retention.js';
 import { destinationKind, refuseUnused } from '../../../copies/backup/destinations/kinds.js';
 import { isTyped, readNewKeyFile, readNewSecret } from '../../keys/read-secret.js';
 import { remoteCommand, type CommandSession } from '../../shared/command.js';
+import type { Output } from '../../shared/output.js';
 import { repeated } from '../../shared/parameters.js';
 import { lastingKeyPath } from './key-file.js';
 import { printDryRun } from './dry-run.js';
@@ -25,7 +28,6 @@ import {
   pathFields,
   refuseMountpoint,
 } from './places.js';
-import { offeringRestore } from './restore-offer.js';
 import { printSheet } from './sheet.js';
 import { warnOfKeyFile, warnOfReplacedKey, warnOfService } from './warnings.js';
 
@@ -208,3 +210,30 @@ backup each, and with --away they may have the same address.`,
   if (recovery !== undefined) await warnOfService(session, recovery);
   if (report.cluster_target === undefined) await warnOfPartitions(session);
 });
+
+/**
+ * Sends the request that adds a backup, so that the daemon asks back before it defines anything.
+ * @param keyFile the restore needs it too
+ * @throws OperatingError ECANCELED if the operator wants to restore first
+ */
+async function offeringRestore<T>(
+  output: Output,
+  keyFile: string | undefined,
+  add: (refuseUnrestored: true | undefined) => Promise<T>,
+): Promise<T> {
+  try {
+    return await add(true);
+  } catch (thrown) {
+    const error = asOperatingError(thrown);
+    if (error.subcode !== SUBCODES.notRestored) throw thrown;
+    await askToGoOn(output, error, keyFile);
+    return add(undefined);
+  }
+}
+
+async function askToGoOn(output: Output, { message, hint = '' }: OperatingError, keyFile?: string): Promise<void> {
+  output.warning(`${message}.`);
+  output.note(keyFile === undefined ? hint : `${hint} --backup-key-file ${shellWordForMessage(keyFile)}`);
+  const answer = await output.ask('Add the backup without restoring first? (yes/no) ');
+  if (!/^y(es)?$/i.test(answer ?? '')) refuse('ECANCELED', 'nothing was changed', 'Add the backup after the restore.');
+}

@@ -1,14 +1,16 @@
 /** The options with which `backup add` and `backup set` leave files out. */
+import { posix } from 'node:path';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
+import { exists } from '../../../base/owned-files.js';
 import type { PatternMatches } from '../../../admin/backups/pattern-matches.js';
 import { refuse } from '../../../base/errors.js';
 import { partitionName } from '../../../pool/config/partition-name.js';
 import { readSavedText } from '../../input/saved-file.js';
-import type { PathHome } from '../../shared/cluster-paths.js';
+import type { PathHome, LocatedPath } from '../../shared/cluster-paths.js';
 import type { CommandSession } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
 import { type Given, repeated } from '../../shared/parameters.js';
-import { listMountViews } from '../../shared/path-on-pool.js';
-import { storedPattern } from './typed-patterns.js';
+import { listMountViews, inPool, type MountView } from '../../shared/path-on-pool.js';
 
 export const EXCLUSIONS = {
   '--exclude <PATTERN>': {
@@ -20,6 +22,7 @@ export const EXCLUSIONS = {
   '--exclude-caches': 'leave out the contents of directories that have a CACHEDIR.TAG',
   '--no-exclude-caches': 'undo --exclude-caches',
 } as const;
+const WILDCARD = /[*?[\\]/;
 
 /** A stored pattern names no partition. @throws OperatingError EXDEV if the backup does not cover that of the path */
 function checkPartition({ whole, pool, output }: CommandSession, typed: string, pattern: string, home: PathHome): void {
@@ -63,4 +66,63 @@ function matchesText({ count, examples, is_complete: isComplete }: PatternMatche
 /** Prints what each exclusion pattern matches. */
 export function printMatches(output: Output, matches: readonly PatternMatches[] = []): void {
   for (const found of matches) output.line(`  "${found.pattern}" matches ${matchesText(found)}`);
+}
+
+/** The name of a directory is no pattern. */
+const escaped = (name: string): string => name.replace(/[*?[\\]| $/g, '\\$&');
+
+/** Converts a pattern that is a path. The names that were not typed are those of directories. */
+async function fromPath(path: string, typed: readonly string[], mounts: readonly MountView[]): Promise<LocatedPath> {
+  const { names, home } = await inPool(path, mounts);
+  const firstTyped = names.findLastIndex((name, at) => name !== typed.at(at - names.length)) + 1;
+  return { names: names.map((name, at) => (at < firstTyped ? escaped(name) : name)), home };
+}
+
+/** In a folder of the mount, `a/b` begins at the root for git, but looks like a path from that folder. */
+async function refuseAmbiguous(typed: string, names: readonly string[], mounts: readonly MountView[]): Promise<void> {
+  const [first = '*'] = names;
+  if (WILDCARD.test(first)) return;
+  const here = await inPool('.', mounts).catch(ignoreAsUnknown);
+  if (here === undefined || here.names.length === 0 || !(await exists(first))) return;
+  const rest = names.join('/');
+  refuse(
+    'EINVAL',
+    `the pattern "${typed}" may begin in this directory or at the root of the pool`,
+    `Write ./${rest} for the former, /${rest} for the latter, or **/${rest} for any depth.`,
+  );
+}
+
+/**
+ * Returns the form in which a typed pattern is stored. A pattern that begins like a path of this machine names the same
+ * place as it does after `--path`.
+ * @throws OperatingError EINVAL
+ */
+export async function storedPattern(
+  typed: string,
+  mounts: readonly MountView[],
+): Promise<{ pattern: string; home?: PathHome | undefined }> {
+  const negation = typed.startsWith('!') ? '!' : '';
+  const path = typed.slice(negation.length);
+  const parts = path.split('/').filter((name) => name !== '');
+  const isDotted = /^\.\.?(\/|$)/.test(path);
+  const isAbsolute = path.startsWith('/');
+  if (parts.length === 0 || (parts.length === 1 && !isDotted && !isAbsolute)) {
+    return { pattern: typed.replace(/(?<!\/)\/+$/, '/') };
+  }
+
+  const cleaned = posix.normalize(path);
+  const cleanedNames = cleaned.split('/').filter((name) => name !== '' && name !== '.');
+  let names = cleanedNames;
+  let start = '/';
+  let home: PathHome | undefined;
+  if (isAbsolute || isDotted || cleanedNames[0] === '..') {
+    // Outside the mount, `.` stands for the root of the pool.
+    ({ names, home } = await fromPath(cleaned, cleanedNames, mounts));
+  } else {
+    await refuseAmbiguous(typed, names, mounts);
+    if (names.length > 1) start = '';
+  }
+  if (names.length === 0) refuse('EINVAL', `the pattern "${typed}" stands for the whole pool`);
+  const end = path.endsWith('/') ? '/' : '';
+  return { pattern: `${negation}${start}${names.join('/')}${end}`, home };
 }

@@ -1,4 +1,5 @@
 /** `ostraka migrate`: starts, follows and reports the copying of buckets from another S3 server. */
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 import { allPages } from '../../../admin/paging.js';
 import type { DaemonClient, ControlRequest } from '../../../admin/operations.js';
 import { systemClock } from '../../../base/async/clock.js';
@@ -15,7 +16,6 @@ import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
 import { names } from '../../shared/parameters.js';
 import { present } from '../../shared/values.js';
-import { minioDifferences } from './minio-differences.js';
 
 /** The pause between two polls grows from the minimum to the maximum. */
 const POLL_MS_MIN = 20;
@@ -302,4 +302,25 @@ async function ownKeys(
     : 'If they expire, run the command again';
   output.warning(`the keys for the source are temporary. ${fate}.`);
   return { credentials, profile: isRenewable ? profile : undefined };
+}
+
+/** Returns the lines to print. The sender may lack the right to read the status, which must not fail the migration. */
+async function minioDifferences(client: DaemonClient, pool: string): Promise<string[]> {
+  const status = await client.request({ verb: 'status' }).catch(ignoreAsUnknown);
+  const s3 = status?.s3;
+  const acls = 'Buckets from MinIO ignore ACLs, unless "ostraka bucket set --acls" has switched them on.';
+  if (s3?.compat === 'minio') return [acls];
+  const region = s3 ? `the region ${s3.region}` : "the server's region";
+  const command = s3 === null ? 'ostraka s3 enable' : 'ostraka s3 set';
+  return present(
+    `Clients of MinIO ${s3 ? 'will' : 'may'} notice these differences:`,
+    `  Requests must be signed for ${region}.`,
+    s3?.signature_v2 !== true && '  Signature Version 2, with which boto3 presigns URLs by default, is refused.',
+    '  A web page can use only the buckets whose CORS rules allow its origin.',
+    '  A leading slash is part of a key, so "/a" does not find what MinIO has stored as "a".',
+    '  In a new bucket, an upload with a public ACL is public.',
+    '  AssumeRole without a role works only for users with imported policies.',
+    `To remove them, run "${command} ${pool} --compat minio".`,
+    acls,
+  );
 }

@@ -30,7 +30,7 @@ import { withServerOptions, type ServerOptions } from '../../../pool/config/serv
 import { foldersOfPool } from '../../../pool/config/state-on-disks.js';
 import { checkBucketName } from '../../../engine/objects/keys.js';
 import { launchDaemon, SERVE, type Launched } from '../../../pool/process/launch.js';
-import { onStopSignal } from '../../../pool/process/stop-signals.js';
+import { onStopSignal, surviveHangups } from '../../../pool/process/stop-signals.js';
 import { readPassword } from '../../keys/read-secret.js';
 import { unlockPool } from '../../keys/unlock-pool.js';
 import { command, type CommandSession } from '../../shared/command.js';
@@ -39,7 +39,6 @@ import type { Config } from '../apply/config-file.js';
 import { waitInForeground } from '../mounting/foreground.js';
 import { checkMount } from '../mounting/mount.js';
 import { ignoredVariables } from './ignored-variables.js';
-import { Reloads } from './reloads.js';
 import { applyAgain, applyAtStart, readServerFile } from './server-file.js';
 import { SERVER_FLAGS, parseServerOptions, withVariables, type ServerFlags } from './server-flags.js';
 import { expandDirectories, serverPool } from './server-pool.js';
@@ -51,6 +50,38 @@ const PREFIXES = ['OSTRAKA', 'MINIO'];
 const HEALTH_MS = 8000;
 /** How often a reload looks for the daemon while that is being replaced. */
 const DAEMON_POLL_MS = 200;
+
+/** Turns the SIGHUPs that `ostraka server` gets into reloads, one at a time. */
+class Reloads {
+  #reload: (() => Promise<void>) | undefined;
+  #isWanted = false;
+  #isRunning = false;
+
+  constructor() {
+    surviveHangups();
+    process.on('SIGHUP', () => {
+      this.#isWanted = true;
+      void this.#run();
+    });
+  }
+
+  /** The server has started. It may have read its files before a signal that came during the start. */
+  begin(reload: () => Promise<void>): void {
+    this.#reload = reload;
+    void this.#run();
+  }
+
+  /** All signals that come during a reload lead to one more. */
+  async #run(): Promise<void> {
+    if (this.#reload === undefined || this.#isRunning) return;
+    this.#isRunning = true;
+    while (this.#isWanted) {
+      this.#isWanted = false;
+      await this.#reload();
+    }
+    this.#isRunning = false;
+  }
+}
 
 interface Root {
   readonly user: string;

@@ -6,7 +6,6 @@ import type { MetadataStore } from '../../../engine/namespace/transactions/metad
 import type { MetadataTransaction } from '../../../engine/namespace/transactions/metadata-transaction.js';
 import type { LockRequest } from '../../../frontend/api/shared-files.js';
 import { encodeFileLocks, fileLocksKey, type FileLock } from '../../../metadata/index/schema/mount-rows.js';
-import { applyLockRequest, conflicts, hasSameOwner } from './lock-ranges.js';
 
 /** The ranges that one mount may lock in one file, which are one row, and in one partition. */
 const FILE_LOCKS_MAX = 1024;
@@ -123,4 +122,31 @@ export class LockTable {
       }
     });
   }
+}
+
+const hasSameOwner = (a: FileLock, b: FileLock): boolean => a.owner === b.owner && a.isFlock === b.isFlock;
+
+/** Returns true if two owners cannot have these locks at one time. */
+function conflicts(a: FileLock, b: FileLock): boolean {
+  const overlap = a.start <= b.end && b.start <= a.end;
+  return overlap && a.isFlock === b.isFlock && (a.isExclusive || b.isExclusive);
+}
+
+/** Returns the locks of one mount on a file after a request. It splits and joins ranges as Linux does. */
+export function applyLockRequest(locks: readonly FileLock[], { unlocks, ...wanted }: LockRequest): FileLock[] {
+  const result: FileLock[] = [];
+  let { start, end } = wanted;
+  for (const lock of locks) {
+    const touches = hasSameOwner(lock, wanted) && lock.start <= wanted.end + 1n && wanted.start <= lock.end + 1n;
+    if (!touches) {
+      result.push(lock);
+    } else if (!unlocks && lock.isExclusive === wanted.isExclusive) {
+      if (lock.start < start) start = lock.start;
+      if (lock.end > end) end = lock.end;
+    } else {
+      if (lock.start < wanted.start) result.push({ ...lock, end: wanted.start - 1n });
+      if (lock.end > wanted.end) result.push({ ...lock, start: wanted.end + 1n });
+    }
+  }
+  return unlocks ? result : [...result, { ...wanted, start, end }];
 }

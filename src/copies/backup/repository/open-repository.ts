@@ -1,4 +1,5 @@
 /** Creates and opens repositories. This is the daemon's half of the work; keys.ts is the command's. */
+import { Buffer } from 'node:buffer';
 import { isErrno } from '../../../base/errors.js';
 import { ignoreCodes, ignoreAsUnknown, ignoreUntilRetry } from '../../../base/expected-errors.js';
 import type { KeySlot, SlotKey } from '../../../base/crypto/key-slot-format.js';
@@ -6,21 +7,26 @@ import { isDirectoryAddress } from '../../../data/disk/object/directory-address.
 import { DirectoryClient } from '../../../data/disk/directory-client.js';
 import { connectS3 } from '../../../data/disk/s3/connect.js';
 import type { Risk, VersionedClient } from '../../../data/disk/s3/versioned-client.js';
+import { ACCESS_ACL } from '../../../engine/namespace/api/acl.js';
+import type { FileRange, MissingFile } from '../../../engine/namespace/api/missing-files.js';
+import { type PrivateAncestors, ancestorIdentity } from '../../../engine/namespace/api/restore-plan.js';
+import { isOpenMode } from '../../../engine/namespace/tree/private-paths.js';
 import { partAddress } from '../transfer/part-address.js';
 import type { Repository, RestorePoint, RepositoryHeader, RepositoryKey, RepositoryOptions } from './api.js';
-import { readPrivateAncestors } from './private-ancestors.js';
+import type { PackExtent } from './packs/pack-format.js';
 import { Check } from './check.js';
 import { Expiry } from './expiry.js';
-import { readFileRange } from './file-range.js';
 import { readHeader, repairHeader, writeHeader } from './header.js';
 import { beginIncoming } from './begin-incoming.js';
-import { expectedPoints, type PointManifest } from './log.js';
+import { expectedPoints, type PointManifest, type TreeReference } from './log.js';
 import { Objects } from './packs/objects.js';
 import { ignoreDamage } from './packs/pack-reader.js';
 import { openOutgoing, readAccounts, readDefinitions } from './outgoing.js';
 import { rewriteHeaderKey, finishKeyChange, loadRepositoryHeader } from './own-header.js';
 import { manifestToPoint, RepositoryDependencies } from './dependencies.js';
 import { PackSealer } from './packs/sealer.js';
+import * as rows from './rows.js';
+import { ROW, rowKey, decodeAttributes, decodeLinkRow, nameKey } from './rows.js';
 
 type Connect = (options: RepositoryOptions) => Promise<VersionedClient>;
 
@@ -228,4 +234,82 @@ function repositoryOf(
     risks: () => objects.risks(),
     close: () => objects.close(),
   };
+}
+
+/**
+ * Reads a range of a file from a point's tree. Returns undefined unless the point has all bytes of the range.
+ * @throws OperatingError EBADMSG if its tree is damaged
+ */
+async function readFileRange(
+  { trees, packs }: RepositoryDependencies,
+  { root, top }: TreeReference,
+  file: MissingFile,
+): Promise<FileRange | undefined> {
+  const { path, version } = file;
+  const { start, end } = file.range ?? { start: 0, end: 0 };
+  /** Returns the id of the linked node, or 0 if there is none. */
+  const findLink = async (
+    from: string,
+    to: string,
+    isMeant: (link: rows.BackupLink) => boolean = () => true,
+  ): Promise<number> => {
+    for await (const row of trees.rows(root, from, to)) {
+      const link = rows.decodeLinkRow(...row);
+      if (isMeant(link)) return link.id;
+    }
+    return 0;
+  };
+  let id = top;
+  for (const name of path) {
+    if (id === 0) break;
+    id = await findLink(rows.nameKey(id, name), rows.nameKey(id, `${name}\0`));
+  }
+  if (id !== 0 && version !== undefined) {
+    id = await findLink(
+      rowKey(id, ROW.version, version.key),
+      rowKey(id, ROW.version, `${version.key}\x01`),
+      ({ place }) => place.kind === 'version' && place.key === version.key && place.version === version.id,
+    );
+  }
+
+  const page = await trees.page(root, rowKey(id, ROW.attributes), rowKey(id, ROW.linked));
+  const [attributes] = page.values;
+  if (attributes === undefined) return undefined;
+  const extents: PackExtent[] = [];
+  for await (const row of trees.rows(root, rows.filePieceKey(id, start + 1), rowKey(id, ROW.content + 1))) {
+    const piece = rows.decodePiece(...row);
+    if (piece.offset >= end) break;
+    const { extent } = rows.slicePiece(piece, start, end);
+    if (extent !== undefined) extents.push(extent);
+  }
+
+  const found = await packs.readAll(extents);
+  const { size, mtime, ctime } = rows.decodeAttributes(attributes);
+  const data = Buffer.concat(extents.flatMap((extent) => found.get(extent) ?? []).map((part) => part.data));
+  return data.length === end - start ? { size, mtime, ctime, data } : undefined;
+}
+
+/**
+ * Returns the directories above a path whose mode or ACL may keep users out.
+ * @throws OperatingError, also if the point lacks the path
+ */
+async function readPrivateAncestors(
+  store: RepositoryDependencies,
+  { root, top }: TreeReference,
+  path: readonly string[],
+): Promise<PrivateAncestors> {
+  const get = async (key: string): Promise<string | undefined> =>
+    (await store.trees.page(root, key, `${key}\0`)).values[0];
+  const found: string[] = [];
+  let id = top;
+  for (const name of path) {
+    const attributes = decodeAttributes((await get(rowKey(id, ROW.attributes))) ?? '');
+    if (!isOpenMode(attributes.mode) || (await get(rowKey(id, ROW.xattr, ACCESS_ACL))) !== undefined) {
+      found.push(ancestorIdentity(attributes));
+    }
+    const key = nameKey(id, name);
+    const link = await get(key);
+    id = decodeLinkRow(key, link ?? '').id;
+  }
+  return found;
 }

@@ -1,15 +1,56 @@
 /**
  * Implements `Disk` for a real directory, which it identifies with a function that the caller supplies, and then locks.
  */
+import { systemClock } from '../../../base/async/clock.js';
 import type { Uuid } from '../../../base/data/ids.js';
 import type { Traffic } from '../../../base/data/traffic.js';
 import type { OperatingError } from '../../../base/errors.js';
 import { asOperatingError } from '../../../base/errors.js';
 import type { Capacity, Disk, DiskFile, DiskHealth, OpenMode } from './disk.js';
-import { IdentityCache } from './identity-cache.js';
 import { LOCK_FILE, openNativeDirectory, type NativeDirectory, type NativeDirectoryOptions } from './native-disk.js';
 import { diskError } from './disk-error.js';
 import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
+
+/** A second change within this time may leave a file's modification time as it is. */
+const TIMESTAMP_GRAIN_MS = 2000;
+
+interface StampedFile {
+  size(): Promise<number>;
+  modifiedMs(): Promise<number>;
+  close(): Promise<void>;
+}
+
+/**
+ * Lets the probe of an idle disk work from the kernel's memory, so that the disk can sleep. The kernel may drop the
+ * superblock's pages at any time, but keeps the name and the inode of an open file.
+ */
+class IdentityCache {
+  /** Closing the disk closes the file. */
+  #held:
+    | { readonly file: StampedFile; readonly stamp: string; readonly sinceMs: number; readonly settled: boolean }
+    | undefined;
+
+  /**
+   * Calls `verify`, unless neither the superblock's size and time nor the number of writes to the disk have changed
+   * since it last succeeded.
+   * @param file the superblock, just opened by its name; this method takes it over
+   */
+  async check(file: StampedFile, writes: number, verify: () => Promise<void>): Promise<void> {
+    let spare: StampedFile | undefined = file;
+    try {
+      const stamp = `${await file.size()} ${await file.modifiedMs()} ${writes}`;
+      const same = this.#held?.stamp === stamp ? this.#held : undefined;
+      if (same?.settled) return;
+      const nowMs = systemClock.monotonicMs();
+      const sinceMs = same?.sinceMs ?? nowMs;
+      await verify();
+      spare = this.#held?.file;
+      this.#held = { file, stamp, sinceMs, settled: nowMs - sinceMs >= TIMESTAMP_GRAIN_MS };
+    } finally {
+      await spare?.close();
+    }
+  }
+}
 
 /** Reads the disk's id from its superblock. Rejects if the superblock is missing or unreadable. */
 export type IdentifyDirectory = (directory: NativeDirectory) => Promise<Uuid>;

@@ -1,5 +1,5 @@
 /**
- * The interface for opening directories and disks. ../open-disk-set.ts implements it for real directories, and
+ * The interface for opening directories and disks. ../places.ts implements it for real directories, and
  * test/support/simulated/opener.ts for simulated ones, so that `init`, `import` and the disk set run unchanged on both.
  */
 import { autoClose } from '../../../base/auto-close.js';

@@ -5,7 +5,6 @@ import { type AnswerElement, parseDateMs } from './answers.js';
 import { type BucketHttp, type BucketHttpCall, withDocument } from './bucket-http.js';
 import { type StorePrefix, parseBucketLock, parseRetentionMode, settingCall } from './bucket-settings.js';
 import { isTransient, errorHttpStatus } from './failures.js';
-import { GOOGLE_LISTING_HEADERS, isGoogleListing, sortVersionPage } from './google-versions.js';
 import { KEYS_PER_REQUEST_MAX } from './limits.js';
 import { listedObject, withRestoreStatus } from './listed.js';
 import type { Requests } from './requests.js';
@@ -17,6 +16,9 @@ import type {
   StoreVersionPage,
   StoreVersions,
 } from './versioned-client.js';
+
+/** Asks for S3's names of the elements. Google refuses a request that mixes x-goog and x-amz headers. */
+const GOOGLE_LISTING_HEADERS = { 'x-amz-interop-list-objects-format': 'enabled' };
 
 /** Returns the error if the store has refused a request for good, and throws any other. */
 function refusal(thrown: unknown): OperatingError {
@@ -151,4 +153,38 @@ export class ObjectVersions implements StoreVersions {
       hint: 'Allow s3:PutObjectRetention and s3:GetObjectRetention.',
     });
   }
+}
+
+/**
+ * Whether a page comes from Google Cloud Storage, and so has no version ids. Google names versions by their generation,
+ * a number that grows, and lists them in the order of that number.
+ */
+function isGoogleListing(page: AnswerElement): boolean {
+  return page
+    .all('Version')
+    .some((entry) => entry.first('Generation') !== undefined && entry.first('VersionId') === undefined);
+}
+
+function compare(a: StoreVersion, b: StoreVersion): number {
+  if (a.key !== b.key) return a.key < b.key ? -1 : 1;
+  return b.version.localeCompare(a.version, 'en', { numeric: true });
+}
+
+/**
+ * Puts the versions of each key into S3's order. A key that may continue on the next page is left for that page.
+ * @throws OperatingError EIO if the versions of one key fill a page
+ */
+function sortVersionPage({ versions, next }: StoreVersionPage, disk: string): StoreVersionPage {
+  const openKey = versions.at(-1)?.key;
+  if (next === undefined || openKey === undefined) return { versions: [...versions].sort(compare), next };
+  const whole = versions.filter(({ key }) => key !== openKey);
+  const last = whole.at(-1);
+  if (last === undefined) {
+    throw new OperatingError('EIO', 'an object has more versions than one page of a listing holds', {
+      disk,
+      path: openKey,
+      hint: 'Delete its later versions in the store. The oldest one belongs to the backup.',
+    });
+  }
+  return { versions: whole.sort(compare), next: { key: last.key, version: last.version } };
 }

@@ -11,23 +11,32 @@
  */
 import type { Clock } from '../../../base/async/clock.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
+import { classKey, inodeStorageClass, withClass } from '../../../metadata/index/schema/class-rows.js';
+import { lockedEntryKey, parseLockedEntryKey, type LockedEntry } from '../../../metadata/index/schema/lock-rows.js';
+import { featureKey } from '../../../metadata/index/schema/pool-rows.js';
 import { TABLES } from '../../../metadata/index/schema/tables.js';
 import { exemptFromLocks } from '../../namespace/transactions/lock-changes.js';
+import { LockedEntries, expectedLockedEntry, sameEntry } from '../../namespace/transactions/locked-entries.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import { CHECK_FINDINGS_MAX } from '../limits.js';
 import { checkBlobs } from './blobs.js';
 import { checkContents } from './contents.js';
 import { checkCounters, checkEncoding, type Census } from './encoding.js';
-import { FindingCollector, RULES, type CheckFinding, type FindingCode, type Repairable } from './finding.js';
+import {
+  FindingCollector,
+  RULES,
+  type CheckFinding,
+  type FindingCode,
+  type Repairable,
+  type IndexRepair,
+} from './finding.js';
 import { checkNames } from './names.js';
 import { checkObjects } from './objects.js';
 import { checkQuotas } from './quotas.js';
 import { checkMirrors } from './mirrors.js';
 import { checkRecords, type RecordDepth, type RecordsReport, type RecordCheckOptions } from './records.js';
-import type { Reading } from '../survey/rows.js';
+import { type Reading, inodes, surveyInode, scanTableKeys } from '../survey/rows.js';
 import { checkAccounts } from './accounts.js';
-import { checkClasses } from './classes.js';
-import { checkLocks } from './locks.js';
 import { checkUsage } from './usage.js';
 import { checkVersions } from './versions.js';
 import { checkSnapshots } from './snapshots.js';
@@ -247,4 +256,78 @@ async function withLost(after: CheckReport, before: CheckReport, index: IndexSto
   }
   if (lost.length === 0) return after;
   return { ...after, counts, findings: [...after.findings, ...lost], total: after.total + lost.length };
+}
+
+/** Checks that every inode has a storage class that is defined. */
+async function checkClasses(reading: Reading, findings: FindingCollector): Promise<void> {
+  const { view } = reading;
+  if ((await view.get(featureKey('classes'))) === undefined) return;
+  const isDefined = new Map([[0, true]]);
+  for await (const { ino, row } of inodes(reading)) {
+    const number = row === undefined ? 0 : inodeStorageClass(row);
+    if (!isDefined.has(number)) isDefined.set(number, (await view.get(classKey(number))) !== undefined);
+    if (isDefined.get(number) === false) {
+      findings.add(
+        'class-missing',
+        { ino },
+        `inode ${ino} has the storage class ${number}, which is not defined`,
+        'it gets the class STANDARD',
+        reset(ino),
+      );
+    }
+  }
+}
+
+function reset(ino: number): IndexRepair {
+  return async (change) => {
+    const row = await change.inode(ino);
+    if (
+      row === undefined ||
+      inodeStorageClass(row) === 0 ||
+      (await change.get(classKey(inodeStorageClass(row)))) !== undefined
+    ) {
+      return false;
+    }
+    change.putInode(withClass(row, 0));
+    return true;
+  };
+}
+
+/**
+ * Checks that the table of locked entries agrees with the inodes. Each row is compared with its inode and with the rows
+ * below that.
+ */
+async function checkLocks(
+  reading: Reading,
+  findings: FindingCollector,
+  { damaged }: Pick<Census, 'damaged'>,
+): Promise<void> {
+  const { view } = reading;
+  // Damaged rows are removed first.
+  if (damaged.has(TABLES.lockedEntry)) return;
+  for await (const entry of scanTableKeys(reading, TABLES.lockedEntry, parseLockedEntryKey)) {
+    const row = await surveyInode(reading, entry.ino);
+    if (row === 'damaged' || sameEntry(await expectedLockedEntry(view, row), entry)) continue;
+    const message = `directory ${entry.directory} records a lock that inode ${entry.ino} does not have`;
+    findings.add('lock-stray', { ino: entry.ino }, message, 'the record is removed', corrected(entry, false));
+  }
+  if ((await view.get(featureKey('locks'))) === undefined) return;
+  for await (const { row } of inodes(reading)) {
+    const entry = await expectedLockedEntry(view, row);
+    if (entry === undefined || (await view.get(lockedEntryKey(entry))) !== undefined) continue;
+    const message = `the lock on or below inode ${entry.ino} is not recorded in its directory, which could therefore be renamed`;
+    findings.add('lock-missing', { ino: entry.ino }, message, 'the lock is recorded', corrected(entry, true));
+  }
+}
+
+/** Adds or removes a row, and corrects the directories above it. */
+function corrected(entry: LockedEntry, exists: boolean): IndexRepair {
+  return async (change) => {
+    const isRight = sameEntry(await expectedLockedEntry(change, await change.inode(entry.ino)), entry);
+    if (isRight !== exists || ((await change.get(lockedEntryKey(entry))) !== undefined) === exists) return false;
+    const entries = new LockedEntries(change, (ino) => change.inode(ino));
+    await entries.write(entry, exists);
+    await entries.update();
+    return true;
+  };
 }

@@ -5,12 +5,14 @@
 import { allEnded } from '../../../base/async/in-parallel.js';
 import { must } from '../../../base/assert.js';
 import { Mutex } from '../../../base/async/mutex.js';
-import type { BlobId } from '../../../base/data/ids.js';
+import { type BlobId, isBorrowed } from '../../../base/data/ids.js';
 import { asOperatingError } from '../../../base/errors.js';
 import type { Task } from '../../../base/tasks/task.js';
-import { usedKey } from '../../../metadata/index/schema/blob-rows.js';
+import { encodeLocation } from '../../../data/storage/format/location-codec.js';
+import { pages } from '../../../metadata/index/kv/pages.js';
+import { usedKey, parseLoanKey } from '../../../metadata/index/schema/blob-rows.js';
 import { isUndecided } from '../../../metadata/index/schema/pool-rows.js';
-import { stagedBlobKey, writeBackKey } from '../../../metadata/index/schema/tables.js';
+import { stagedBlobKey, writeBackKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import { encodeNumber, encodeWriteBack } from '../../../metadata/index/schema/work-rows.js';
 import type {
   BlobOrigin,
@@ -26,7 +28,6 @@ import { LOAN_STEP_BLOBS, LOAN_POLL_MS } from '../limits.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { Borrower } from './borrower.js';
 import { Lender } from './lender.js';
-import { describeBlobOrigin } from './origins.js';
 import { LoanPeerLink, type LoanDependencies } from './dependencies.js';
 import { Reconciler } from './reconciler.js';
 import { Losses } from './losses.js';
@@ -229,4 +230,36 @@ export class PoolLoans implements Loans {
       await allEnded(work);
     });
   }
+}
+
+/**
+ * Resolves with the partition that stores a blob, and with the blob's id and location there. A blob whose row is
+ * damaged or missing has an origin too, without a hint.
+ * @param self the number of this partition
+ */
+async function describeBlobOrigin(dependencies: LoanDependencies, self: number, id: BlobId): Promise<BlobOrigin> {
+  const { metadataStore } = dependencies;
+  const { classes, locations } = metadataStore;
+  const location = await locations.find(id).catch((error: unknown) => metadataStore.skipDamaged(`blob ${id}`, error));
+  const className = classes.nameOf(location?.storageClass);
+  if (location === undefined) {
+    const [lender, blob] = (isBorrowed(id) ? await searchIds(dependencies, id) : undefined) ?? [self, id];
+    return { lender, blob, hint: new Uint8Array(), className, matchesClass: true };
+  }
+  const { lender, blob, hint } = location.loan ?? { lender: self, blob: id, hint: encodeLocation(location) };
+  return { lender, blob, hint, className, matchesClass: classes.matches(location, undefined) };
+}
+
+/** Returns the lender of a borrowed blob and its id there. */
+async function searchIds(
+  { metadataStore, clock }: LoanDependencies,
+  local: BlobId,
+): Promise<[number, BlobId] | undefined> {
+  const wanted = encodeNumber(local);
+  for await (const rows of pages(metadataStore.index, tableRange(TABLES.borrowedId, LOAN_STEP_BLOBS), clock)) {
+    for (const { key, value } of rows) {
+      if (value.equals(wanted)) return parseLoanKey(key);
+    }
+  }
+  return undefined;
 }

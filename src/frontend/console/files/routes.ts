@@ -2,21 +2,23 @@
  * The routes with which the operator browses and changes the whole tree of the pool. A user reaches files only through
  * the S3 gateway.
  */
+import { Buffer } from 'node:buffer';
 import type { Clock, Random } from '../../../base/async/clock.js';
+import { autoClose } from '../../../base/auto-close.js';
 import { refuse } from '../../../base/errors.js';
 import { ignoreCodes } from '../../../base/expected-errors.js';
 import { NAME_BYTES_MAX, KEY_BYTES_MAX } from '../../../base/limits.js';
 import { INCLUDED_PATHS_MAX } from '../../../engine/namespace/api/included-paths.js';
+import { S_IFDIR } from '../../../engine/namespace/api/modes.js';
 import { needsCustomerKey, type ObjectStore } from '../../../engine/namespace/api/object-store.js';
-import type { PathStore } from '../../../engine/namespace/api/path-store.js';
+import type { PathStore, PoolPath } from '../../../engine/namespace/api/path-store.js';
 import type { Snapshot, SnapshotStore } from '../../../engine/namespace/api/snapshots.js';
 import { parseVersionId } from '../../../engine/namespace/api/version-ids.js';
 import { objectTags } from '../../s3/protocol/tags.js';
-import type { BackupSelection } from '../api/archive-source.js';
+import type { BackupSelection, ArchiveEntry, ArchiveSource } from '../api/archive-source.js';
 import type { ConsoleAnswer, ConsoleCall, ConsoleRoute } from '../api/route.js';
 import type { ConsoleBackend } from '../api/server.js';
 import { type ArchiveRequest, Archives } from './archives.js';
-import { FolderSource } from './folder-source.js';
 import { listDirectory, listWithDeleted } from './listing.js';
 import type { RemovalReport, TagsReport, StartedUploadReport } from './messages.js';
 import { unescapeBytes, count, parsePathParameter, required, savedName, formatAuditPath } from './parameters.js';
@@ -24,6 +26,42 @@ import { Uploads } from './uploads.js';
 
 /** The entries that one request removes. The browser repeats the request, so it can show progress and stop. */
 const REMOVALS_MAX = 256;
+/** The entries that are listed between two yields. */
+const STEP_ENTRIES = 100;
+
+/** A directory of the pool or of a snapshot as the source of an archive. */
+class FolderSource implements ArchiveSource {
+  constructor(
+    private readonly paths: Pick<PathStore, 'list' | 'open'>,
+    private readonly clock: Pick<Clock, 'yield'>,
+    private readonly top: PoolPath,
+    private readonly snapshot: Snapshot | undefined,
+  ) {}
+
+  async *entries(): AsyncGenerator<ArchiveEntry, void, undefined> {
+    const folders = [this.top];
+    for (const folder of folders) {
+      let after: string | undefined = '';
+      while (after !== undefined) {
+        const page = await this.paths.list(folder, { prefix: '', after, limit: STEP_ENTRIES }, this.snapshot);
+        for (const { name, type, details } of page.entries) {
+          const path = [...folder, name];
+          yield { path, type, details };
+          if (type === S_IFDIR) folders.push(path);
+        }
+        after = page.next;
+        await this.clock.yield();
+      }
+    }
+  }
+
+  async *read(path: PoolPath, size: number): AsyncGenerator<Buffer, void, undefined> {
+    await using reader = autoClose(await this.paths.open(path, this.snapshot));
+    if (reader.size !== size) refuse('ESTALE', 'the file has changed since it was listed');
+    // The streams keep a piece for longer than the reader does.
+    for await (const piece of reader.read(0, size)) yield Buffer.from(piece);
+  }
+}
 
 export interface FileRoutesOptions {
   readonly namespace: { readonly paths: PathStore; readonly objects: ObjectStore; readonly snapshots: SnapshotStore };

@@ -4,6 +4,7 @@
 import { Buffer } from 'node:buffer';
 import { printable } from '../../../base/printable.js';
 import { actionNamed, ACTIONS, FOREIGN_ACTIONS, MINIO_ACTIONS, OTHER_SERVICE, type PolicyAction } from './actions.js';
+import { ACCOUNT, resourceArn, roleArn } from './arns.js';
 import { parseConditions, type PolicyCondition } from './conditions.js';
 import { PolicyError, quotePolicyText, type Refuse } from './errors.js';
 import { asJsonList, readJsonMembers, parseJson, readJsonStrings } from './json.js';
@@ -11,14 +12,21 @@ import { REPLACING_ACTIONS, seesExistingTags, type ConditionKey } from './keys.j
 import { POLICY_BYTES_MAX } from './limits.js';
 import { actionsInMinio, DIALECT } from './minio.js';
 import { parseMinioPrincipals, parsePrincipals, type Principals } from './principals.js';
-import { parseResources } from './resources.js';
-import type { StatementScope, TextTest } from './templates.js';
-import { matchesShortText, parseWildcards } from './wildcards.js';
+import {
+  type StatementScope,
+  type TextTest,
+  combineTextTests,
+  compileTemplate,
+  parseTemplate,
+  type Template,
+} from './templates.js';
+import { matchesShortText, parseWildcards, ANY_CHARACTER, STAR } from './wildcards.js';
 
 /** The longest session policy, as on AWS. It travels in the session token of every request. */
 export const SESSION_POLICY_CHARS_MAX = 2048;
 /** The different action patterns with wildcards in one policy. The parser compares each with every known action. */
 export const ACTION_PATTERNS_MAX = 128;
+const ARN = /^arn:([^:]*):([^:]*):([^:]*):([^:]*):(.+)$/s;
 
 export { PolicyError };
 
@@ -256,4 +264,61 @@ function spellingWarnings(text: string): string[] {
   const other = lone === lone.normalize('NFD') ? lone.normalize('NFC') : lone.normalize('NFD');
   const escaped = other.replace(/[^ -~]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`);
   return [`${lone} matches only one Unicode spelling of its accents. To deny the other too, add "${escaped}"`];
+}
+
+/** Returns true if the template could match `name` itself, or `name`, a slash and more. */
+function canBeUnder(template: Template, name: string): boolean {
+  let rest = `${name}/`;
+  for (const piece of template) {
+    if (piece === STAR || typeof piece === 'object') return true;
+    const text = piece === ANY_CHARACTER ? rest.charAt(0) : piece;
+    if (text.startsWith(rest)) return true;
+    if (!rest.startsWith(text)) return false;
+    rest = rest.slice(text.length);
+  }
+  return rest === '/';
+}
+
+/** The first five fields are compared here, once, so that a star in one of them cannot match a part of a key. */
+function templatesOf(text: string, bucket: string | undefined, scope: StatementScope): Template[] {
+  if (text === '*') return [[STAR]];
+  const [, partition = '', service = '', region = '', account = '', path = ''] = ARN.exec(text) ?? [];
+  const fits = (field: string, value: string): boolean => matchesShortText(parseWildcards(field), value);
+  const templates: Template[] = [];
+  if (fits(partition, 'aws') && fits(region, '')) {
+    const template = parseTemplate(path, 'wildcards', scope);
+    if (fits(service, 's3') && fits(account, '') && (bucket === undefined || canBeUnder(template, bucket))) {
+      templates.push([resourceArn(''), ...template]);
+    }
+    if (
+      fits(service, 'iam') &&
+      (account === '' || fits(account, ACCOUNT)) &&
+      bucket === undefined &&
+      canBeUnder(template, 'role')
+    ) {
+      templates.push([`arn:aws:iam::${ACCOUNT}:`, ...template]);
+    }
+  }
+  if (templates.length > 0) return templates;
+  return scope.refuse(
+    bucket === undefined
+      ? `${quotePolicyText(text)} is not a resource of a pool; write "*", ${resourceArn('BUCKET')}, ${resourceArn('BUCKET', 'KEY')} or ${roleArn('NAME')}`
+      : `${quotePolicyText(text)} is not in this bucket; write ${resourceArn(bucket)} or ${resourceArn(bucket, 'KEY')}`,
+  );
+}
+
+/**
+ * Returns a test of whether an ARN matches any resource that the element lists.
+ * @param bucket the bucket to which a bucket policy belongs
+ */
+function parseResources(element: unknown, bucket: string | undefined, scope: StatementScope): TextTest {
+  const templates = readJsonStrings(element, scope.refuse).flatMap((text) => templatesOf(text, bucket, scope));
+  const matches = combineTextTests(templates.map(compileTemplate));
+  if (scope.isMinio !== true) return matches;
+  // In MinIO, a resource without wildcards also matches its name with a slash at the end.
+  const equals = combineTextTests(
+    templates.filter((template) => !template.includes(STAR) && !template.includes(ANY_CHARACTER)).map(compileTemplate),
+  );
+  return (text, evaluation) =>
+    matches(text, evaluation) || (text.endsWith('/') && equals(text.slice(0, -1), evaluation));
 }

@@ -5,15 +5,15 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { Cancel } from '../../../base/async/clock.js';
+import { Mutex } from '../../../base/async/mutex.js';
 import { totalLength } from '../../../base/data/bytes.js';
-import { crashOnBug, OperatingError, refuse } from '../../../base/errors.js';
+import { crashOnBug, OperatingError, refuse, asOperatingError } from '../../../base/errors.js';
 import type * as api from '../../../engine/namespace/api/object-store.js';
-import { ObjectError } from '../../../engine/namespace/api/object-store.js';
+import { ObjectError, type ObjectRange } from '../../../engine/namespace/api/object-store.js';
 import type { PinnedRange } from '../../../data/storage/api/direct.js';
 import type { OtherPartitions, SourceStore } from '../api/partition.js';
 import { withCondition } from '../calls/condition.js';
 import type { WorkerChannel } from './channel.js';
-import { ServedRange } from './served-range.js';
 import { packListing } from './packed-listing.js';
 import type {
   Approved,
@@ -33,6 +33,48 @@ import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
 /** A new worker gets the accounts and buckets in messages of this many rows, each of which takes a few milliseconds. */
 export const SETTINGS_ROWS_AT_A_TIME = 1000;
+
+/** Copies a range of an object from the read cache into the buffers of a worker, in order. */
+class ServedRange implements ObjectRange {
+  readonly #reading = new Mutex();
+  /** The rest of the last piece. */
+  #rest: Uint8Array = new Uint8Array(0);
+  #failure: OperatingError | undefined;
+
+  constructor(private readonly pieces: AsyncGenerator<Uint8Array, void, undefined>) {}
+
+  /** Calls may overlap. After a failure, all later ones fail too. @throws OperatingError */
+  fill(target: Uint8Array): Promise<void> {
+    return this.#reading.enqueue(async () => {
+      if (this.#failure !== undefined) throw this.#failure;
+      try {
+        for (let at = 0; at < target.length;) {
+          if (this.#rest.length === 0) this.#rest = await this.#next();
+          const bytes = Math.min(this.#rest.length, target.length - at);
+          target.set(this.#rest.subarray(0, bytes), at);
+          this.#rest = this.#rest.subarray(bytes);
+          at += bytes;
+        }
+      } catch (thrown) {
+        this.#failure = asOperatingError(thrown);
+        throw this.#failure;
+      }
+    });
+  }
+
+  close(): Promise<void> {
+    return this.#reading.enqueue(async () => {
+      this.#failure ??= new OperatingError('EBADF', 'the range is closed');
+      await this.pieces.return();
+    });
+  }
+
+  async #next(): Promise<Uint8Array> {
+    const piece = await this.pieces.next();
+    if (piece.done === true) throw new OperatingError('EIO', 'the content does not have the announced length');
+    return piece.value;
+  }
+}
 
 export interface StoreServerOptions {
   readonly store: api.ObjectStore;

@@ -6,7 +6,7 @@ import { dirname, join } from 'node:path';
 import { must } from '../../../../src/base/assert.js';
 import { smartState } from '../../../../src/admin/monitoring/api/smart-text.js';
 import { emptyState } from '../../../../src/admin/monitoring/events/event-store.js';
-import { HardwareWatch } from '../../../../src/admin/monitoring/events/hardware-watch.js';
+import { HardwareWatch, presentDevices } from '../../../../src/admin/monitoring/events/hardware-watch.js';
 import {
   describeHardware,
   identifyDevice,
@@ -15,7 +15,6 @@ import {
 } from '../../../../src/admin/monitoring/events/hardware.js';
 import { parseSmartType, readSmartTypes, storeSmartType } from '../../../../src/admin/monitoring/events/smart-types.js';
 import { parseSmartctl, parseSmartReadings } from '../../../../src/admin/monitoring/events/smartctl.js';
-import { presentDevices } from '../../../../src/admin/monitoring/events/vanished-devices.js';
 import type { DiskSet } from '../../../../src/data/disk/disk-set.js';
 import { runHelper } from '../../../../src/pool/process/helper-program.js';
 import { createFakeIndex } from '../../../metadata/index/fake-log.js';

@@ -1,7 +1,7 @@
 /** A pattern that looks like a path means that path, wherever the command runs. */
 import { join } from 'node:path';
 import t from 'tap';
-import { storedPattern } from '../../../../src/cli/commands/backups/typed-patterns.js';
+import { storedPattern } from '../../../../src/cli/commands/backups/exclusions.js';
 
 t.test('patterns from the root, from a folder and from outside the mount', async (t) => {
   const folder = t.testdir({ m: { anna: { videos: {} }, 'a [1]': {} }, link: t.fixture('symlink', 'm') });

@@ -8,7 +8,7 @@ import { newUuid, type DiskNumber } from '../../../../src/base/data/ids.js';
 import { NativeStripeIo } from '../../../../src/data/disk/device/native-stripe.js';
 import { MixedStripeIo } from '../../../../src/data/disk/object/mixed-stripe.js';
 import { combinedOpener, objectOpener } from '../../../../src/data/disk/object/object-opener.js';
-import { nativeOpener } from '../../../../src/data/disk/open-disk-set.js';
+import { nativeOpener } from '../../../../src/data/disk/places.js';
 import type { Backend } from '../../storage/rig.js';
 import { MemoryStores, type MemoryStore } from './memory-store.js';
 

@@ -9,7 +9,18 @@ import { noRefusals, resolveLimits, type GivenLimits } from '../../../../src/fro
 import { FIRST_BYTE_MS, type HttpConnection, IDLE_MS } from '../../../../src/frontend/s3/http/connection.js';
 import { Connections, NEWCOMER_MS, NEWCOMERS_MIN } from '../../../../src/frontend/s3/http/connections.js';
 import { ownTables } from '../../../../src/frontend/s3/overload/own-tables.js';
-import { HEADERS_MS, STALL_MS, TIMEOUT_CHECK_MS } from '../../../../src/frontend/s3/protocol/limits.js';
+import {
+  HEADERS_MAX,
+  HEADERS_MS,
+  HEADER_LINE_OVERHEAD_BYTES,
+  STALL_MS,
+  TIMEOUTS_AT_A_TIME,
+  TIMEOUTS_PAUSE_MS,
+  TIMEOUT_CHECK_MS,
+  TRANSFER_BYTES_PER_SECOND_MIN,
+  UNVERIFIED_BYTES_MAX,
+  UNVERIFIED_TLS_MAX,
+} from '../../../../src/frontend/s3/protocol/limits.js';
 import { ManualClock, settle } from '../../../data/disk/manual-clock.js';
 import { until, type RawConnection } from '../server-rig.js';
 import { GatedRig, outcomeOf } from './gated-rig.js';
@@ -96,15 +107,15 @@ t.test('connections that time out are closed more slowly while new ones arrive',
   const closed = [table.refusals.timeout];
   for (const arrives of [false, true]) {
     if (arrives) table.add('b');
-    await table.clock.advance(limits.TIMEOUTS_PAUSE_MS);
+    await table.clock.advance(TIMEOUTS_PAUSE_MS);
     closed.push(table.refusals.timeout);
   }
-  t.strictSame(closed, [limits.TIMEOUTS_AT_A_TIME, 2 * limits.TIMEOUTS_AT_A_TIME, 2 * limits.TIMEOUTS_AT_A_TIME + 1]);
+  t.strictSame(closed, [TIMEOUTS_AT_A_TIME, 2 * TIMEOUTS_AT_A_TIME, 2 * TIMEOUTS_AT_A_TIME + 1]);
 });
 
 t.test('only so many unverified connections have TLS state', async (t) => {
   const { connections, refusals } = new Table({});
-  const sockets = Array.from({ length: limits.UNVERIFIED_TLS_MAX + 2 }, () => new Socket());
+  const sockets = Array.from({ length: UNVERIFIED_TLS_MAX + 2 }, () => new Socket());
   for (const [at, socket] of sockets.entries()) {
     const connection = connections.add(socket, { address: '::1', group: 'a', isProxy: false });
     if (connection !== undefined) connections.beginTls(connection);
@@ -117,11 +128,11 @@ t.test("a form's fields are charged even if earlier requests were verified, as o
   const table = new Table({});
   const connection = must(table.add('p', true), 'there is room');
   await connection.serve(undefined, async () => {
-    connection.charge(limits.UNVERIFIED_BYTES_MAX);
+    connection.charge(UNVERIFIED_BYTES_MAX);
     connection.verify('key');
   });
   t.equal(connection.unverifiedBytes, 0);
-  await connection.serve(undefined, async () => connection.charge(limits.UNVERIFIED_BYTES_MAX + 1));
+  await connection.serve(undefined, async () => connection.charge(UNVERIFIED_BYTES_MAX + 1));
   t.ok(connection.closed);
 });
 
@@ -185,7 +196,7 @@ t.test('through the server', async (t) => {
     raw.socket.setNoDelay().write(`${head}\r\n\r\n`);
     await raw.receive(/100 Continue/);
     raw.socket.write('--B\r\nContent-Disposition: form-data; name="a"\r\n\r\n');
-    const perCheck = (limits.TRANSFER_BYTES_PER_SECOND_MIN * TIMEOUT_CHECK_MS) / 1000;
+    const perCheck = (TRANSFER_BYTES_PER_SECOND_MIN * TIMEOUT_CHECK_MS) / 1000;
     t.ok((await lifeMs(() => raw.socket.write('x'.repeat(perCheck)))) <= HEADERS_MS + LATE_MS);
     t.equal(await outcomeOf(raw), 'RequestTimeout');
   });
@@ -212,8 +223,8 @@ t.test('through the server', async (t) => {
     const raw = await gated.connect();
     const request = (count: number): Buffer =>
       rig.head('GET', '/b/k', Object.fromEntries(Array.from({ length: count - 4 }, (_, at) => [`h${at}`, 'v'])));
-    t.equal(await gated.ask(raw, request(limits.HEADERS_MAX)), '200');
-    for (const count of [limits.HEADERS_MAX + 1, 2000]) {
+    t.equal(await gated.ask(raw, request(HEADERS_MAX)), '200');
+    for (const count of [HEADERS_MAX + 1, 2000]) {
       t.equal(await gated.ask(raw, request(count)), 'RequestHeaderSectionTooLarge');
     }
     await closeAll(raw);
@@ -226,8 +237,8 @@ t.test('through the server', async (t) => {
     // The headers stay just within the limits of one request.
     const lines = 250;
     const line = `a:${'b'.repeat(124)}\r\n`;
-    const heldBytes = lines * (limits.HEADER_LINE_OVERHEAD_BYTES + line.length) + 100;
-    const fitting = Math.floor(limits.UNVERIFIED_BYTES_MAX / heldBytes);
+    const heldBytes = lines * (HEADER_LINE_OVERHEAD_BYTES + line.length) + 100;
+    const fitting = Math.floor(UNVERIFIED_BYTES_MAX / heldBytes);
     const all: RawConnection[] = [];
     while (all.length < fitting + 3) {
       all.push(await rig.connect());

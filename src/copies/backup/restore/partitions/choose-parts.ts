@@ -10,7 +10,6 @@ import { formatMoment } from '../../../../base/values/moment.js';
 import { type Carried, parseDefinitions } from '../../common/carried-definitions.js';
 import { listPointCandidates, pickPoint, type PointChoice, vetPoint, withDamage } from '../points/choose-point.js';
 import type { PointList } from '../points/list-points.js';
-import { clusterHistory } from './cluster-history.js';
 import type { BackupDestination } from '../../destinations/destination.js';
 import type { PointReport } from '../../common/results.js';
 import { commonSpans, type PartRecord, formatKeySpan } from '../../common/part-record.js';
@@ -253,4 +252,45 @@ export async function chooseParts(open: OpenPart, own: number, choice: PointChoi
     }
   }
   return { point: chosen, newest, shares: shares.all, notes, lacking };
+}
+
+function nearestTo({ at }: PointReport, points: readonly PointReport[]): PointReport | undefined {
+  let nearest: PointReport | undefined;
+  for (const point of points) {
+    if (nearest === undefined || Math.abs(point.at - at) <= Math.abs(nearest.at - at)) nearest = point;
+  }
+  return nearest;
+}
+
+/** The result has the name and the time of `own`. The partitions have their top directory in common. */
+function together(own: PointReport, others: readonly PointReport[]): PointReport {
+  let { files, bytes } = own;
+  for (const other of others) {
+    files = files === null || other.files === null ? null : files + other.files - 1;
+    bytes = bytes === null || other.bytes === null ? null : bytes + other.bytes;
+  }
+  const marks = [own, ...others].flatMap(({ unconfirmed_since: since }) => since ?? []);
+  return { ...own, files, bytes, ...(marks.length > 0 && { unconfirmed_since: Math.min(...marks) }) };
+}
+
+/**
+ * Returns the state that each point of one partition stands for, oldest first. One partition alone may be empty, or
+ * shrink because its buckets have moved.
+ * @param history the points of that partition, which end with the chosen one
+ * @param others all points of each other partition
+ * @param chosen the points of the other partitions that go with the chosen one
+ */
+export function clusterHistory(
+  history: readonly PointReport[],
+  others: readonly (readonly PointReport[])[],
+  chosen: readonly PointReport[],
+): PointReport[] {
+  const nearest = (own: PointReport): PointReport[] => others.flatMap((points) => nearestTo(own, points) ?? []);
+  const states = history.map((own) => together(own, nearest(own)));
+  const last = history.at(-1);
+  if (last === undefined) return states;
+  // Another partition may have made points since. The name of the chosen point then stands for an earlier state.
+  const chosenStates = chosen.map(({ state }) => state);
+  const isSame = nearest(last).every(({ state }) => chosenStates.includes(state));
+  return [...(isSame ? states.slice(0, -1) : states), together(last, chosen)];
 }

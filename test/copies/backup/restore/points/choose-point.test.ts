@@ -2,7 +2,7 @@
 import t from 'tap';
 import { DAY_SECONDS, MiB } from '../../../../../src/base/limits.js';
 import type { PointReport } from '../../../../../src/copies/backup/common/results.js';
-import { clusterHistory } from '../../../../../src/copies/backup/restore/partitions/cluster-history.js';
+import { clusterHistory } from '../../../../../src/copies/backup/restore/partitions/choose-parts.js';
 import {
   pickPoint,
   type PointChoice,
