@@ -5415,7 +5415,9 @@ export interface Operations {
   'group-create': {
     request: {
       name: string;
+      /** The policies to attach. */
       policies?: ReadonlyArray<string>;
+      /** Its first members. */
       users?: ReadonlyArray<string>;
     };
     answer: {

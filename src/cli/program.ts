@@ -2,7 +2,7 @@
  * Lists the verbs and builds the `ostraka` command from them. The help, the man pages and shell completion all come
  * from this tree.
  */
-import { Command } from 'commander';
+import { Command, Help } from 'commander';
 import { packageVersion } from '../base/package-root.js';
 import type { Declared } from './shared/command.js';
 import type { CommandContext } from './shared/context.js';
@@ -14,12 +14,15 @@ interface Verb {
   readonly load: (context: CommandContext) => Promise<Declared>;
 }
 
+const COMMON = 'Common commands:';
+const HELP_ALL = '--help-all';
+
 /**
  * The verbs under the headings of the help. They load on demand, because loading all takes longer than most of them
  * run.
  */
 const GROUPS: Readonly<Record<string, Readonly<Record<string, Verb>>>> = {
-  'Common commands:': {
+  [COMMON]: {
     setup: {
       summary: 'set up a protected file server, step by step',
       load: () => import('./commands/starting/setup.js').then(({ setup }) => setup),
@@ -27,10 +30,6 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Verb>>>> = {
     server: {
       summary: 'run an S3 server on some directories',
       load: () => import('./commands/starting/server.js').then(({ server }) => server),
-    },
-    doctor: {
-      summary: 'show what could still lose your files',
-      load: () => import('./commands/monitoring/doctor.js').then(({ doctor }) => doctor),
     },
     init: {
       summary: 'create a pool from empty directories',
@@ -40,10 +39,6 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Verb>>>> = {
       summary: 'mount a pool',
       load: () => import('./commands/mounting/mount.js').then(({ mount }) => mount),
     },
-    serve: {
-      summary: 'run a pool without a mount, for S3',
-      load: () => import('./commands/mounting/mount.js').then(({ serve }) => serve),
-    },
     unmount: {
       summary: 'unmount or stop a pool (also: umount, stop)',
       load: () => import('./commands/mounting/unmount.js').then(({ unmount }) => unmount),
@@ -52,24 +47,44 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Verb>>>> = {
       summary: 'show disks, health and space',
       load: () => import('./commands/monitoring/status.js').then(({ status }) => status),
     },
-    list: {
-      summary: 'show the known pools',
-      load: () => import('./commands/monitoring/status.js').then(({ list }) => list),
+    doctor: {
+      summary: 'show what could still lose your files',
+      load: () => import('./commands/monitoring/doctor.js').then(({ doctor }) => doctor),
     },
-    settings: {
-      summary: "show or change a pool's settings",
-      load: () => import('./commands/pools/settings.js').then(({ settings }) => settings),
-    },
-  },
-  'Files:': {
     snapshot: {
       summary: 'keep, compare and restore earlier states',
       load: () => import('./commands/pools/snapshot.js').then(({ snapshot }) => snapshot),
+    },
+    backup: {
+      summary: 'keep a copy on another machine or in S3',
+      load: () => import('./commands/backups/backup.js').then(({ backup }) => backup),
+    },
+    disk: {
+      summary: 'list, add, replace and remove disks',
+      load: () => import('./commands/maintenance/disk.js').then(({ disk }) => disk),
     },
     du: {
       summary: 'show which folders and history take space',
       load: () => import('./commands/pools/du.js').then(({ du }) => du),
     },
+    s3: {
+      summary: 'turn the S3 API on or off',
+      load: () => import('./commands/s3/servers.js').then(({ s3 }) => s3),
+    },
+    bucket: {
+      summary: 'manage buckets',
+      load: () => import('./commands/s3/bucket.js').then(({ bucket }) => bucket),
+    },
+    key: {
+      summary: 'manage access keys',
+      load: () => import('./commands/s3/accounts.js').then(({ key }) => key),
+    },
+    console: {
+      summary: 'serve the web console, metrics and admin API',
+      load: () => import('./commands/s3/servers.js').then(({ webConsole }) => webConsole),
+    },
+  },
+  'Files:': {
     quota: {
       summary: 'limit a tree, a bucket or a user',
       load: () => import('./commands/pools/quota.js').then(({ quota }) => quota),
@@ -99,11 +114,7 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Verb>>>> = {
       load: () => import('./commands/pools/sync.js').then(({ sync }) => sync),
     },
   },
-  'Copies:': {
-    backup: {
-      summary: 'keep a copy on another machine or in S3',
-      load: () => import('./commands/backups/backup.js').then(({ backup }) => backup),
-    },
+  'Streams:': {
     send: {
       summary: 'write a snapshot as a stream',
       load: () => import('./commands/backups/streams.js').then(({ send }) => send),
@@ -113,11 +124,7 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Verb>>>> = {
       load: () => import('./commands/backups/streams.js').then(({ receive }) => receive),
     },
   },
-  'Disks:': {
-    disk: {
-      summary: 'list, add, replace and remove disks',
-      load: () => import('./commands/maintenance/disk.js').then(({ disk }) => disk),
-    },
+  'Upkeep:': {
     scrub: {
       summary: 'verify everything, and repair any damage',
       load: () => import('./commands/maintenance/jobs.js').then(({ scrub }) => scrub),
@@ -132,10 +139,6 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Verb>>>> = {
     },
   },
   'S3:': {
-    s3: {
-      summary: 'turn the S3 API on or off',
-      load: () => import('./commands/s3/servers.js').then(({ s3 }) => s3),
-    },
     apply: {
       summary: 'set up buckets and users from a YAML file',
       load: () => import('./commands/apply/apply.js').then(({ apply }) => apply),
@@ -143,10 +146,6 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Verb>>>> = {
     config: {
       summary: 'write that file for an existing pool',
       load: () => import('./commands/apply/config-export.js').then(({ config }) => config),
-    },
-    bucket: {
-      summary: 'manage buckets',
-      load: () => import('./commands/s3/bucket.js').then(({ bucket }) => bucket),
     },
     versions: {
       summary: 'list or restore the versions of a file',
@@ -190,10 +189,6 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Verb>>>> = {
       summary: 'manage S3 users',
       load: () => import('./commands/s3/accounts.js').then(({ user }) => user),
     },
-    key: {
-      summary: 'manage access keys',
-      load: () => import('./commands/s3/accounts.js').then(({ key }) => key),
-    },
     group: {
       summary: 'manage groups of users',
       load: () => import('./commands/s3/accounts.js').then(({ group }) => group),
@@ -220,10 +215,6 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Verb>>>> = {
     },
   },
   'Monitoring:': {
-    console: {
-      summary: 'serve the web console, metrics and admin API',
-      load: () => import('./commands/s3/servers.js').then(({ webConsole }) => webConsole),
-    },
     iostat: {
       summary: 'show the reads and writes of pools and disks',
       load: () => import('./commands/monitoring/iostat.js').then(({ iostat }) => iostat),
@@ -263,7 +254,19 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Verb>>>> = {
       load: () => import('./commands/maintenance/index-command.js').then(({ index }) => index),
     },
   },
-  'Machines:': {
+  'Pools and machines:': {
+    serve: {
+      summary: 'run a pool without a mount, for S3',
+      load: () => import('./commands/mounting/mount.js').then(({ serve }) => serve),
+    },
+    list: {
+      summary: 'show the known pools',
+      load: () => import('./commands/monitoring/status.js').then(({ list }) => list),
+    },
+    settings: {
+      summary: "show or change a pool's settings",
+      load: () => import('./commands/pools/settings.js').then(({ settings }) => settings),
+    },
     import: {
       summary: 'register an existing pool on this machine',
       load: () => import('./commands/pools/init.js').then(({ register }) => register),
@@ -328,6 +331,8 @@ const HELP_COLUMNS = 80;
 const DESCRIPTION_COLUMNS_MIN = 20;
 
 const HELP = `
+"ostraka --help-all" lists all commands. "ostraka help COMMAND" explains one.
+
 "ostraka --endpoint URL COMMAND" administers another machine through its console
 address, with the token in OSTRAKA_TOKEN. A command that can do this lists the
 option in its help.
@@ -349,6 +354,7 @@ export async function buildProgram(context: CommandContext, verb?: string): Prom
   const command = new Command('ostraka')
     .description('Combines several ordinary disks into one file system that survives disk failures.')
     .version(await packageVersion())
+    .option(HELP_ALL, 'display help with all commands')
     .exitOverride()
     .showSuggestionAfterError()
     .configureOutput({
@@ -373,6 +379,15 @@ export async function buildProgram(context: CommandContext, verb?: string): Prom
   return command.helpCommand(true).configureHelp({ ...command.configureHelp(), subcommandTerm: (each) => each.name() });
 }
 
+/** Leaves all but the commands of daily work out of the program's own help. */
+function showOnlyCommon(program: Command): void {
+  const formatHelp = (command: Command, helper: Help): string => {
+    const common = command.commands.filter((each) => each.helpGroup() === COMMON);
+    return Help.prototype.formatHelp.call(helper, command, Object.assign(helper, { visibleCommands: () => common }));
+  };
+  program.configureHelp({ ...program.configureHelp(), formatHelp });
+}
+
 /** commander does not get a leading `--endpoint`, because it would then take that of `share` too. */
 function splitEndpoint(line: readonly string[]): { endpoint: string | undefined; words: readonly string[] } {
   const [first = '', second = ''] = line;
@@ -384,5 +399,7 @@ function splitEndpoint(line: readonly string[]): { endpoint: string | undefined;
 export async function runCommand(context: CommandContext, line: readonly string[]): Promise<void> {
   const { endpoint, words } = splitEndpoint(line);
   const program = await buildProgram({ ...context, endpoint }, words[0]);
+  program.on(`option:${HELP_ALL.slice(2)}`, () => program.help());
+  if (words[0] !== HELP_ALL) showOnlyCommon(program);
   await program.parseAsync(words, { from: 'user' });
 }

@@ -1,6 +1,6 @@
 /** The operations on groups of S3 users. */
 import * as v from 'valibot';
-import { text, texts } from '../../base/data/schemas.js';
+import { about, text, texts } from '../../base/data/schemas.js';
 import { userNamed, groupNamed } from '../../engine/objects/accounts/references.js';
 import type { AccountEdit, Group } from '../../engine/namespace/api/accounts.js';
 import { operation } from '../api/operation.js';
@@ -34,7 +34,11 @@ export const groupOperations = [
     name: 'group-create',
     summary: 'Create a group of S3 users',
     ...changing,
-    request: { name: text, policies: names, users: names },
+    request: {
+      name: text,
+      policies: about('The policies to attach.', names),
+      users: about('Its first members.', names),
+    },
     answer: groupDetailsSchema,
     audit: { fields: ['name', 'policies', 'users'] },
     run: ({ store }, { name, policies, users }) =>

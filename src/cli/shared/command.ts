@@ -51,7 +51,7 @@ export interface CommandSession extends CommandContext {
   readonly ask: Requester;
 }
 
-interface Help {
+export interface Help {
   /** The text after the options. It may have an "Example:" of its own. */
   readonly help?: string;
   /** The words after the command's name, for each example. Without any, the example names only a pool. */
@@ -123,6 +123,13 @@ export const noun = (name: string, description: string, help: Help) => ({
     },
 });
 
+/** Returns the name under which an action gets the value of an argument or an option. */
+export function valueKey(spelling: string): string {
+  if (spelling.startsWith('-')) return new Option(spelling).attributeName();
+  const placeholder = /\w+/.exec(spelling)?.[0] ?? '';
+  return placeholder === 'NAME' ? 'pool' : placeholder.toLowerCase();
+}
+
 /** Adds an argument or an option, and returns the name of its value. */
 function addParameter(
   to: Command,
@@ -134,8 +141,7 @@ function addParameter(
   if (choices !== undefined) added.choices(choices);
   if (added instanceof Argument) {
     to.addArgument(added);
-    const placeholder = /\w+/.exec(spelling)?.[0] ?? '';
-    return placeholder === 'NAME' ? 'pool' : placeholder.toLowerCase();
+    return valueKey(spelling);
   }
   if (collect !== undefined) added.argParser((text, earlier) => collect(text, earlier as never));
   if (convert !== undefined) added.argParser(convert);

@@ -225,14 +225,9 @@ export class Output {
     const rendered = [head.map(this.colours.bold), ...rows].map((row) =>
       row.map((cell) => render(String(cell ?? '-'))),
     );
-    this.#printRendered(
-      tableLines(rendered, {
-        columns: terminalColumns(this.out, this.env),
-        right,
-        prose,
-        splitsCells: this.out.isTTY === true,
-      }),
-    );
+    // In a pipe a row stays on one line, so that grep and awk find it.
+    const columns = this.out.isTTY === true ? terminalColumns(this.out, this.env) : Infinity;
+    this.#printRendered(tableLines(rendered, { columns, right, prose }));
   }
 
   /** Prints a usage error of commander, whose last line may be a suggestion. */

@@ -16,11 +16,6 @@ interface TableLayout {
   readonly right: readonly number[];
   /** The index of the last column, if it holds sentences that may be wrapped at spaces. */
   readonly prose: number | undefined;
-  /**
-   * Whether a cell that is wider than a line continues on the next. A program that reads the output needs a path in one
-   * piece.
-   */
-  readonly splitsCells: boolean;
 }
 
 interface Column {
@@ -71,7 +66,7 @@ function rowLines(row: Row, key: Column, block: readonly Column[], layout: Table
     const text = row[index] ?? '';
     if (stringWidth(text) <= width) return [text];
     const lines = index === layout.prose ? wrapWords(text, width) : [text];
-    return layout.splitsCells && !text.includes('\x1b') ? lines.flatMap((line) => splitToWidth(line, width)) : lines;
+    return text.includes('\x1b') ? lines : lines.flatMap((line) => splitToWidth(line, width));
   };
   const keyAbove = stringWidth(row[0] ?? '') > key.width;
   const cells = [key, ...block].map(({ index, width }) => ({

@@ -127,17 +127,17 @@ t.test('tables', async (t) => {
       ...PLAIN,
       COLUMNS: String(columns),
     }).split('\n');
-  t.same(table([['1', '/写真', '5']], false, 16), ['KEY  PATH   SIZE', '1    /写真     5', '']);
-  t.same(table([['1', '/写真', '5']], false, 15), ['KEY  PATH', '1    /写真', '', 'KEY  SIZE', '1       5', '']);
+  t.same(table([['1', '/写真', '5']], true, 16), ['KEY  PATH   SIZE', '1    /写真     5', '']);
+  t.same(table([['1', '/写真', '5']], true, 15), ['KEY  PATH', '1    /写真', '', 'KEY  SIZE', '1       5', '']);
   t.same(table([['1', '/0123456789', '5']], true, 12).slice(0, 3), ['KEY  PATH', '1    /012345', '     6789']);
   t.same(
-    table([['1', '/0123456789', '5']], false, 12).slice(0, 2),
-    ['KEY  PATH', '1    /0123456789'],
-    'a program gets a path intact',
+    table([['1', '/0123456789', 'one two']], false, 12, 2),
+    ['KEY  PATH         SIZE', '1    /0123456789  one two', ''],
+    'in a pipe, a row is one line',
   );
-  t.same(table([['/a/long/key', '/b', '5']], false, 16), ['KEY  PATH  SIZE', '/a/long/key', '     /b       5', '']);
+  t.same(table([['/a/long/key', '/b', '5']], true, 16), ['KEY  PATH  SIZE', '/a/long/key', '     /b       5', '']);
   const sentence = 'one two three four five six seven eight';
-  t.same(table([['1', '/b', sentence]], false, 36, 2).slice(1), [
+  t.same(table([['1', '/b', sentence]], true, 36, 2).slice(1), [
     '1    /b    one two three four five',
     '           six seven eight',
     '',

@@ -1,4 +1,8 @@
 /** `ostraka user`, `key`, `group` and `role`: manage the accounts of the S3 API. */
+import { groupOperations } from '../../../admin/accounts/groups.js';
+import { keyOperations } from '../../../admin/accounts/keys.js';
+import { roleOperations } from '../../../admin/accounts/roles.js';
+import { type UserChange, userOperations } from '../../../admin/accounts/users.js';
 import type {
   MissingReport,
   UserReport,
@@ -8,7 +12,6 @@ import type {
   KeyReport,
   NewKeyReport,
 } from '../../../admin/accounts/reports.js';
-import type { UserChange } from '../../../admin/accounts/users.js';
 import type { ControlRequest } from '../../../admin/operations.js';
 import { IAM_ARCHIVE_BYTES_MAX } from '../../../admin/limits.js';
 import { allPages } from '../../../admin/paging.js';
@@ -16,6 +19,7 @@ import { refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { formatDuration } from '../../../base/values/duration.js';
 import { type Declared, remoteCommand, noun } from '../../shared/command.js';
+import { operationCommand } from '../../shared/operation-command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output, Cell } from '../../shared/output.js';
 import {
@@ -123,10 +127,7 @@ It can be repeated, and deletes nothing.`,
     output.list(all, noneYet('users', 'user'), ['USER', 'STATE', 'UID:GID', 'POLICIES', 'GROUPS'], userRow);
     for (const each of all) warnOfMissing(output, `user "${each.user}"`, each);
   }),
-  remoteCommand('show', "show a user's policies, groups, keys, roles and buckets", {
-    takes: { ...POOL, '<USER>': 'the user' },
-    examples: ['photos alice'],
-  }).action(async ({ output, ask }, given) => printUser(output, await ask({ verb: 'user-show', name: given.user }))),
+  operationCommand(userOperations, 'user-show', { examples: ['photos alice'] }).prints(printUser),
   remoteCommand('set', 'change a user', {
     takes: { ...POOL, '<USER>': 'the user', ...USER_OPTIONS },
     help: `
@@ -139,15 +140,13 @@ Options that are not given keep their values. "ostraka policy detach" and
   }),
   switchUser('disable', "refuse all of a user's keys, session tokens and presigned URLs"),
   switchUser('enable', 'accept the keys of a disabled user again'),
-  remoteCommand('delete', 'delete a user and its keys', {
-    takes: { ...POOL, '<USER>': 'the user' },
+  operationCommand(userOperations, 'user-delete', {
     help: `
 The user's keys are deleted too, and roles no longer trust it. A user that owns
 buckets cannot be deleted. The name stays reserved, because ACLs and policies
 may still contain it.`,
     examples: ['photos alice'],
-  }).action(async ({ output, ask }, { user: name }) => {
-    const { keys } = await ask({ verb: 'user-delete', name });
+  }).prints((output, { user: name, keys }) => {
     output.line(`Deleted the user "${name}" and ${plural(keys.length, 'access key')}.`);
   }),
 ]);
@@ -265,13 +264,13 @@ only if --expires is given.`,
   }),
   switchKey('disable', 'refuse an access key, with its session tokens and presigned URLs'),
   switchKey('enable', 'accept a disabled access key again'),
-  remoteCommand('delete', "revoke an access key; its user's other keys and buckets are kept", {
-    takes: KEY,
+  operationCommand(keyOperations, 'key-delete', {
+    spellings: { id: '<ACCESS_KEY>' },
+    help: "Its user's other keys and buckets are kept.",
     examples: [`photos ${EXAMPLE_KEY}`],
-  }).action(async ({ output, ask }, { access_key: id }) => {
-    const deleted = await ask({ verb: 'key-delete', id });
-    output.line(`Deleted the access key ${id} of user "${deleted.user}".`);
-  }),
+  }).prints((output, deleted) =>
+    output.line(`Deleted the access key ${deleted.access_key} of user "${deleted.user}".`),
+  ),
 ]);
 
 function byUserAndAge(a: KeyReport, b: KeyReport): number {
@@ -322,21 +321,16 @@ function keyRow({
   ];
 }
 
+const MEMBERS = { spellings: { users: '<USER...>' }, examples: ['photos staff carol'] };
+
 export const group = noun('group', 'manage groups of S3 users', {
   examples: ['create photos staff alice bob --policy read-write'],
 }).of([
-  remoteCommand('create', 'create a group', {
-    takes: {
-      ...POOL,
-      '<GROUP>': 'a name of your choice',
-      '[USER...]': 'its first members',
-      '--policy <POLICY>': names('attach this policy to the group'),
-    },
+  operationCommand(groupOperations, 'group-create', {
+    spellings: { users: '[USER...]', policies: '--policy <POLICY>' },
     help: "The policies of a group apply to each member, in addition to the member's own.",
     examples: ['photos staff alice bob --policy read-write'],
-  }).action(async ({ output, ask }, { group: name, user: users, policy: policies }) => {
-    printGroup(output, await ask({ verb: 'group-create', name, users, policies }));
-  }),
+  }).prints(printGroup),
   remoteCommand('list', 'list the groups', { takes: POOL }).action(async ({ output, read }) => {
     const all = await read((client) => allPages(client, 'group-list'));
     const head = ['GROUP', 'MEMBERS', 'POLICIES'];
@@ -349,30 +343,15 @@ export const group = noun('group', 'manage groups of S3 users', {
     );
     for (const each of all) warnOfMissing(output, `group "${each.group}"`, each);
   }),
-  remoteCommand('show', "show a group's policies, members and roles", {
-    takes: { ...POOL, '<GROUP>': 'the group' },
-    examples: ['photos staff'],
-  }).action(async ({ output, ask }, given) => printGroup(output, await ask({ verb: 'group-show', name: given.group }))),
-  remoteCommand('add', 'add users to a group', {
-    takes: { ...POOL, '<GROUP>': 'the group', '<USER...>': 'the users' },
-    examples: ['photos staff carol'],
-  }).action(async ({ output, ask }, { group: name, user: users }) => {
-    await ask({ verb: 'group-add', name, users });
+  operationCommand(groupOperations, 'group-show', { examples: ['photos staff'] }).prints(printGroup),
+  operationCommand(groupOperations, 'group-add', MEMBERS).prints((output, _, { name, users = [] }) => {
     output.line(`Added ${formatNames(users)} to the group "${name}".`);
   }),
-  remoteCommand('remove', 'remove users from a group', {
-    takes: { ...POOL, '<GROUP>': 'the group', '<USER...>': 'the users' },
-    examples: ['photos staff carol'],
-  }).action(async ({ output, ask }, { group: name, user: users }) => {
-    await ask({ verb: 'group-remove', name, users });
+  operationCommand(groupOperations, 'group-remove', MEMBERS).prints((output, _, { name, users = [] }) => {
     output.line(`Removed ${formatNames(users)} from the group "${name}".`);
   }),
-  remoteCommand('delete', 'delete a group that has no members, and that no role trusts', {
-    takes: { ...POOL, '<GROUP>': 'the group' },
-    examples: ['photos staff'],
-  }).action(async ({ output, ask }, { group: name }) => {
-    await ask({ verb: 'group-delete', name });
-    output.line(`Deleted the group "${name}".`);
+  operationCommand(groupOperations, 'group-delete', { examples: ['photos staff'] }).prints((output, deleted) => {
+    output.line(`Deleted the group "${deleted.group}".`);
   }),
 ]);
 
@@ -437,10 +416,7 @@ credentials. They have the role's policies instead of the user's.`,
     );
     for (const each of all) warnOfMissing(output, `role "${each.role}"`, each);
   }),
-  remoteCommand('show', "show a role's ARN, policies and trusted users", {
-    takes: { ...POOL, '<ROLE>': 'the role' },
-    examples: ['photos reader'],
-  }).action(async ({ output, ask }, given) => printRole(output, await ask({ verb: 'role-show', name: given.role }))),
+  operationCommand(roleOperations, 'role-show', { examples: ['photos reader'] }).prints(printRole),
   remoteCommand('set', 'change a role', {
     takes: {
       ...POOL,
@@ -459,11 +435,7 @@ Options that are not given keep their values. "ostraka policy detach" undoes
     if (isEmpty(change)) usage('give an option to change, such as --trust-user');
     printRole(output, await ask({ verb: 'role-set', name: given.role, ...change }));
   }),
-  remoteCommand('delete', 'delete a role, and end its sessions', {
-    takes: { ...POOL, '<ROLE>': 'the role' },
-    examples: ['photos reader'],
-  }).action(async ({ output, ask }, { role: name }) => {
-    await ask({ verb: 'role-delete', name });
+  operationCommand(roleOperations, 'role-delete', { examples: ['photos reader'] }).prints((output, _, { name }) => {
     output.line(`Deleted the role "${name}".`);
   }),
 ]);

@@ -1,8 +1,10 @@
 /** `ostraka policy`: stores identity policies, attaches them to users, groups and roles, and tests them. */
+import { policyOperations } from '../../../admin/accounts/policies.js';
 import { InvalidArgumentError } from 'commander';
 import type { PolicyDetails, PolicyReport, Holders } from '../../../admin/accounts/reports.js';
 import { allPages } from '../../../admin/paging.js';
 import { type Declared, remoteCommand, noun } from '../../shared/command.js';
+import { operationCommand } from '../../shared/operation-command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Cell } from '../../shared/output.js';
 import { POOL, repeated, names, splitNames, forEach } from '../../shared/parameters.js';
@@ -60,14 +62,12 @@ attached.`,
       output.list(all, noneYet('policies', 'policy'), ['POLICY', 'KIND', 'ATTACHED'], rowOf, [2]);
     },
   ),
-  remoteCommand('show', "print a policy's document", {
-    takes: { ...POOL, '<POLICY>': 'the policy' },
+  operationCommand(policyOperations, 'policy-show', {
     help: `
 The document goes to standard output, so that it can be saved and edited. The
 users, groups and roles that it is attached to go to standard error.`,
     examples: ['photos read-only > mine.json'],
-  }).action(async ({ output, ask }, { policy: name }) => {
-    const found = await ask({ verb: 'policy-show', name });
+  }).prints((output, found) => {
     output.fileText(found.document.replaceAll('\r\n', '\n').trimEnd());
     if (!output.wantsJson) output.note(attachments(found));
   }),
@@ -112,13 +112,11 @@ is allowed, and ${exitCodes.denied.code} if it is denied. For a listing, KEY is 
     output.lines([...statementLines, ...report.notes]);
     if (!report.allowed) process.exitCode = exitCodes.denied.code;
   }),
-  remoteCommand('delete', 'delete a stored policy that is not attached', {
-    takes: { ...POOL, '<POLICY>': 'the policy' },
-    examples: ['photos uploads'],
-  }).action(async ({ output, ask }, { policy: name }) => {
-    await ask({ verb: 'policy-delete', name });
-    output.line(`Deleted the policy "${name}".`);
-  }),
+  operationCommand(policyOperations, 'policy-delete', { examples: ['photos uploads'] }).prints(
+    (output, _, { name }) => {
+      output.line(`Deleted the policy "${name}".`);
+    },
+  ),
 ]);
 
 function collectPair(word: string, before: [string, string][] = []): [string, string][] {

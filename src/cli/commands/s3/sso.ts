@@ -1,10 +1,12 @@
 /** `ostraka sso`: manages the OpenID Connect providers. */
+import { ssoOperations } from '../../../admin/sso/operations.js';
 import type { ControlRequest } from '../../../admin/operations.js';
 import type { ProviderReport, ProviderTestReport } from '../../../admin/sso/settings.js';
 import { asOperatingError } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { SSO_CALLBACK_PATH } from '../../../frontend/console/api/messages.js';
 import { noun, remoteCommand } from '../../shared/command.js';
+import { operationCommand } from '../../shared/operation-command.js';
 import type { Output } from '../../shared/output.js';
 import { refuseValue, names, parseUidOrGid, POOL, repeated, type Given } from '../../shared/parameters.js';
 import { readSecretText } from '../../input/saved-file.js';
@@ -182,11 +184,9 @@ groups apply at once to those who have signed in.`,
     const token = await readOption(tokenFile, 'token');
     printTest(output, await ask({ verb: 'sso-test', name, token }));
   }),
-  remoteCommand('remove|delete', 'remove a provider, and end its sessions and credentials', {
-    takes: PROVIDER,
+  operationCommand(ssoOperations, 'sso-remove', {
+    names: 'remove|delete',
+    spellings: { name: '<PROVIDER>' },
     examples: ['photos corp'],
-  }).action(async ({ output, ask }, { provider: name }) => {
-    await ask({ verb: 'sso-remove', name });
-    output.line(`Removed the provider "${name}".`);
-  }),
+  }).prints((output, _, { name }) => output.line(`Removed the provider "${name}".`)),
 ]);

@@ -1,6 +1,8 @@
 /** `ostraka token`: manages the tokens of the admin API. */
+import { tokenOperations } from '../../../admin/tokens/operations.js';
 import { readDefinition } from '../../../pool/config/pool-definition.js';
 import { noun, remoteCommand } from '../../shared/command.js';
+import { operationCommand } from '../../shared/operation-command.js';
 import { POOL, names, parseExpiry } from '../../shared/parameters.js';
 import { noneYet, formatDay, formatNames } from '../../shared/values.js';
 
@@ -52,11 +54,8 @@ names. A token that may call token-create can obtain every other right.`,
       ];
     });
   }),
-  remoteCommand('delete', 'revoke a token', {
-    takes: { ...POOL, '<LABEL>': 'the name that "ostraka token list" shows' },
+  operationCommand(tokenOperations, 'token-delete', {
+    spellings: { name: '<LABEL>' },
     examples: ['photos ansible'],
-  }).action(async ({ output, ask }, { label: name }) => {
-    await ask({ verb: 'token-delete', name });
-    output.line(`Deleted the token "${name}".`);
-  }),
+  }).prints((output, _, { name }) => output.line(`Deleted the token "${name}".`)),
 ]);

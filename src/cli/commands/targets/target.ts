@@ -1,4 +1,5 @@
 /** `ostraka target`: defines the servers to which notifications and replication go, and shows their backlogs. */
+import { targetOperations } from '../../../admin/targets/operations.js';
 import { resolve } from 'node:path';
 import type { DaemonClient, ControlRequest } from '../../../admin/operations.js';
 import { asOperatingError, refuse } from '../../../base/errors.js';
@@ -9,6 +10,7 @@ import type { StoreCredentials } from '../../../data/disk/s3/credentials.js';
 import { BACKLOG_DEFAULT } from '../../../copies/targets/limits.js';
 import { warnOfReaders } from '../../keys/read-secret.js';
 import { noun, remoteCommand, type CommandSession } from '../../shared/command.js';
+import { operationCommand } from '../../shared/operation-command.js';
 import { type Given, refuseValue, names, POOL, onlyOne } from '../../shared/parameters.js';
 import { readSecretText } from '../../input/saved-file.js';
 import { needsChange, UNSET, unsetKeys } from '../../shared/single-changes.js';
@@ -194,36 +196,28 @@ export const target = noun('target', 'manage the servers that receive notificati
       for (const text of troubles) output.paragraph(text);
     }
   }),
-  remoteCommand('test', 'contact a target, and send it a test event', {
-    takes: TARGET,
+  operationCommand(targetOperations, 'target-test', {
+    spellings: { connectOnly: false },
     examples: ['photos indexer'],
-  }).action(async ({ output, ask }, { target: name }) => {
-    const { warnings } = await ask({ verb: 'target-test', name, connectOnly: false });
+  }).prints((output, { warnings }, { name }) => {
     output.warnings(warnings);
     output.line(`Target "${name}" has answered.`);
   }),
-  remoteCommand('resync', 'copy the versions that an S3 target lacks', {
-    takes: { ...TARGET, '--all': 'also send the versions that were copied before, or received as copies' },
+  operationCommand(targetOperations, 'target-resync', {
     help: `
 The daemon searches the bucket for versions whose replication is pending or has
 failed. It trusts its own records, and does not list the target. If the target
 has lost data, give --all. "ostraka target list" shows the progress.`,
     examples: ['photos far', 'photos far --all'],
-  }).action(async ({ output, ask }, { target: name, all = false }) => {
-    await ask({ verb: 'target-resync', name, all });
+  }).prints((output, _, { name }) => {
     output.line(`The bucket of target "${name}" is scanned while the pool is mounted or served.`);
   }),
-  remoteCommand('clear', 'discard the backlog, and reset the counts of lost changes', {
-    takes: {
-      ...TARGET,
-      '--oldest <COUNT>': { about: 'discard only this many, such as one that the target refuses', parse: parseCount },
-    },
+  operationCommand(targetOperations, 'target-clear', {
     help: `
 The events that are discarded are lost. While a rule names an S3 target, that
 keeps its counts, and a scan queues the versions that it lacks again.`,
     examples: ['photos indexer --oldest 1', 'photos indexer --oldest 0'],
-  }).action(async ({ output, ask }, { target: name, oldest }) => {
-    const { discarded } = await ask({ verb: 'target-clear', name, oldest });
+  }).prints((output, { discarded }, { name }) => {
     output.line(`Discarded ${plural(discarded, 'change')} of target "${name}".`);
   }),
   remoteCommand('remove|delete', 'remove a target', {

@@ -82,7 +82,6 @@ t.test('the commands', async (t) => {
     await run(process.execPath, [mainProgram, 'iostat', pool.mountpoint], { env: { ...pool.env, COLUMNS: '80' } })
   ).stdout;
   t.match(table, /^mount +\d/m);
-  t.notMatch(table, /.{81}/);
   t.match(await verb('iostat', name, '0'), { code: 2, stderr: /not a valid interval/ });
   t.match(await verb('destroy', name, '--confirm', name), { code: 4, stderr: /mounted/ });
 
