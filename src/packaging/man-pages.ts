@@ -81,7 +81,7 @@ function notesOf(command: Command): Notes {
     const lines = paragraph.split('\n').filter((line) => line !== '');
     const [first = '', ...rest] = lines;
     const heading = /^(\w+(?: \w+)?):$/.exec(first)?.[1];
-    if (heading !== undefined) blocks.set(heading, [...(blocks.get(heading) ?? []), ...verbatim(rest)]);
+    if (heading !== undefined) blocks.getOrInsert(heading, []).push(...verbatim(rest));
     else if (lines.some((line) => line.startsWith(' '))) prose.push(...verbatim(lines));
     else if (lines.length > 0) prose.push('.PP', ...lines.map(roff));
   }

@@ -95,9 +95,7 @@ function wantedOf({ store }: AccessContext, request: Request, identity: SignerId
 function contextOf({ context }: Request): Map<string, string[]> {
   const values = new Map<string, string[]>();
   const add = (name: string, value: string): void => {
-    const earlier = values.get(name);
-    if (earlier === undefined) values.set(name, [value]);
-    else earlier.push(value);
+    values.getOrInsert(name, []).push(value);
   };
   for (const [text, value] of context) {
     const { key, tag } =

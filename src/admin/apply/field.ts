@@ -2,7 +2,7 @@
 import * as v from 'valibot';
 import { integer } from '../../base/data/schemas.js';
 import { formatBytes } from '../../base/values/size.js';
-import { canonicalJson, parseDocument, type ApplyMode, type ConfigEntryName, type Subject } from './entries.js';
+import { parseDocument, type ApplyMode, type ConfigEntryName, type Subject } from './entries.js';
 import type { PoolState } from './pool-state.js';
 import type { ApplyRequest } from './requests.js';
 
@@ -65,15 +65,24 @@ export const onlyRestricts = ({ grants, restricts }: EntryChange): boolean => re
 
 export const quoteNames = (names: readonly string[]): string => names.map((name) => `"${name}"`).join(', ');
 
-/** Returns true if a policy may have a statement that denies something. */
+const statementSchema = v.object({ Effect: v.string() });
+const policySchema = v.object({ Statement: v.union([statementSchema, v.array(statementSchema)]) });
+
+/** Returns the effects of a policy's statements, or none if it cannot be read. */
+function effectsOf(document: string): string[] {
+  const { success, output } = v.safeParse(policySchema, parseDocument(document));
+  return success ? [output.Statement].flat().map(({ Effect }) => Effect) : [];
+}
+
+/** Returns true if a policy has a statement that denies something. */
 export function hasDeny(document: unknown): boolean {
-  return typeof document === 'string' && /"deny"/i.test(canonicalJson(parseDocument(document)));
+  return typeof document === 'string' && effectsOf(document).includes('Deny');
 }
 
 /** Returns true if a policy may have a statement that allows something. One that cannot be read may. */
 export function hasAllow(document: unknown): boolean {
   if (typeof document !== 'string') return document !== null;
-  return !hasDeny(document) || /"allow"/i.test(canonicalJson(parseDocument(document)));
+  return !hasDeny(document) || effectsOf(document).includes('Allow');
 }
 
 /** Returns the field for one limit of the quota of a user or a bucket. */

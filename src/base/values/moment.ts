@@ -65,12 +65,11 @@ function parseMoment(text: string, nowMs: number, direction: 1 | -1): number | u
 
 /** @throws OperatingError EINVAL if the end of a protection lies in the past or more than 100 years ahead */
 function checkEnd(endMs: number, nowMs: number, text: string): void {
-  const latest = new Date(nowMs);
-  latest.setUTCFullYear(latest.getUTCFullYear() + YEARS_AHEAD_MAX);
+  const now = Temporal.Instant.fromEpochMilliseconds(Math.floor(nowMs)).toZonedDateTimeISO('UTC');
   if (endMs <= nowMs) {
     throw new OperatingError('EINVAL', `${text} is not in the future`, { hint: `It is now ${formatMoment(nowMs)}.` });
   }
-  if (endMs > latest.getTime()) {
+  if (endMs > now.add({ years: YEARS_AHEAD_MAX }).epochMilliseconds) {
     throw new OperatingError('EINVAL', `${text} is more than ${YEARS_AHEAD_MAX} years ahead`);
   }
 }

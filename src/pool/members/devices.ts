@@ -32,14 +32,14 @@ async function disksByDevice<T extends PlacedDisk>(disks: readonly T[], sysfs: s
     const { endpoint, cluster, prefix } = parseStoreAddress(disk.directory);
     // The endpoint with which a host has joined may belong to another one by now.
     const server = cluster === undefined ? endpoint : hostOfPrefix(prefix);
-    if (server !== undefined) groups.set(server, [...(groups.get(server) ?? []), disk]);
+    if (server !== undefined) groups.getOrInsert(server, []).push(disk);
   }
   for (const fileSystem of new Set(disks.flatMap((disk) => (isStore(disk) ? [] : (disk.fileSystem ?? []))))) {
     const sharers = disks.filter((disk) => disk.fileSystem === fileSystem);
     const devices = await physicalDevices(fileSystem, sysfs);
     const groupNames = devices.length > 0 ? devices : [fileSystem];
     for (const device of groupNames) {
-      groups.set(device, [...(groups.get(device) ?? []), ...sharers]);
+      groups.getOrInsert(device, []).push(...sharers);
     }
   }
   return groups;

@@ -233,7 +233,7 @@ function gapLines(snapshots: readonly ListedSnapshot[]): string[] {
       const verb = { running: 'is being purged', done: 'was purged', incomplete: 'was purged in part' }[state];
       gaps.push(path === null ? `An unknown path ${verb}` : `${path} ${verb} (${formatTime(at)})`);
     }
-    for (const gap of gaps) lacking.set(gap, [...(lacking.get(gap) ?? []), name]);
+    for (const gap of gaps) lacking.getOrInsert(gap, []).push(name);
   }
   return [...lacking].map(([gap, names]) => {
     const range = `${plural(names.length, 'snapshot')}, "${names[0] ?? ''}" to "${names.at(-1) ?? ''}"`;

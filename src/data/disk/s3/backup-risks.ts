@@ -79,7 +79,8 @@ function lifecycleRisks({ rules, isVersioned, lock, sample }: BucketSettings, pr
       );
     }
     const losesVersions = (rule.expiresNoncurrent && !isRetained) || rule.archivesNoncurrent;
-    if (!isVersioned || !losesVersions) return [];
+    const mayBeVersioned = isVersioned === true || isVersioned === 'unknown';
+    if (!mayBeVersioned || !losesVersions) return [];
     return possible(
       `${subject} expires or archives noncurrent versions. If another program overwrites or deletes an object, the backup reads its oldest version, and loses that later. ${remedy}`,
     );

@@ -23,7 +23,7 @@ export interface SizedDisk extends Zoned {
  */
 export function shardBytesThatFit(disks: readonly SizedDisk[], shards: number, limit: number): number {
   const zones = new Map<string, number[]>();
-  for (const disk of disks) zones.set(zoneKey(disk), [...(zones.get(zoneKey(disk)) ?? []), disk.bytes]);
+  for (const disk of disks) zones.getOrInsert(zoneKey(disk), []).push(disk.bytes);
   const fits = (each: number): boolean => {
     let sum = 0;
     for (const sizes of zones.values()) {

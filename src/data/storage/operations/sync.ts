@@ -213,8 +213,7 @@ export class Syncer {
   }
 
   async #moveAll(suspects: readonly SuspectShard[]): Promise<void> {
-    const byBlob = new Map<LiveBlob, SuspectShard[]>();
-    for (const suspect of suspects) byBlob.set(suspect.blob, [...(byBlob.get(suspect.blob) ?? []), suspect]);
+    const byBlob = Map.groupBy(suspects, ({ blob }) => blob);
     this.#pool.options.log(
       'warn',
       `rewriting ${plural(suspects.length, 'shard')} of ${plural(byBlob.size, 'blob')} because a sync failed`,

@@ -88,7 +88,7 @@ async function recordsOf(options: LostPlacesOptions, blobs: ReadonlySet<BlobId>)
         const isFree = free.some(({ value }) =>
           samePlace(tryDecodeLocation(value)?.shards[record.shard] ?? MISSING, record),
         );
-        if (!isFree) found.set(record.blob, [...(found.get(record.blob) ?? []), record]);
+        if (!isFree) found.getOrInsert(record.blob, []).push(record);
       }
     } catch (error) {
       // The disk is offline or unreadable. The other disks may have enough shards.

@@ -7,7 +7,6 @@
 import { Buffer } from 'node:buffer';
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import { OperatingError } from '../../../base/errors.js';
-import type { BlobId } from '../../../base/data/ids.js';
 import { CHANGE_STEP_ROWS, MiB } from '../../../base/limits.js';
 import type { Row } from '../../../metadata/index/api/index-store.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
@@ -167,10 +166,8 @@ export class Defragmenter {
    */
   async #sharedBytes({ ino, generation }: FragmentedWindow, extents: readonly Extent[]): Promise<number> {
     const { metadataStore, clock } = this.#options;
-    const byBlob = new Map<BlobId, BlobExtent[]>();
-    for (const extent of extents) {
-      if (extent.kind === 'blob') byBlob.set(extent.blob, [...(byBlob.get(extent.blob) ?? []), extent]);
-    }
+    const inBlobs = extents.filter((extent) => extent.kind === 'blob');
+    const byBlob = Map.groupBy(inBlobs, ({ blob }) => blob);
     let sharedBytes = 0;
     for (const [blob, own] of byBlob) {
       const isAlone =

@@ -61,12 +61,7 @@ export class Matcher {
 
   /** Returns the proposed copies that are intact and have the same bytes, in order. */
   async confirm({ blob, data, storageClass }: Hashed, proposed: readonly DuplicateRange[]): Promise<DuplicateRange[]> {
-    const groups = new Map<BlobId, DuplicateRange[]>();
-    for (const copy of proposed) {
-      const group = groups.get(copy.blob);
-      if (group === undefined) groups.set(copy.blob, [copy]);
-      else group.push(copy);
-    }
+    const groups = Map.groupBy(proposed, (copy) => copy.blob);
     const confirmed: DuplicateRange[] = [];
     for (const [original, copies] of groups) {
       if (confirmed.length > 0) await this.run.pause();

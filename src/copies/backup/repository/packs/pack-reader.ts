@@ -353,13 +353,8 @@ export class PackReader {
 
   /** Reads extents of any packs, past the cache of frames. It leaves out the parts that cannot be read. */
   async readAll(extents: readonly PackExtent[]): Promise<Map<PackExtent, PackBytes[]>> {
-    const byPack = new Map<PackId, PackExtent[]>();
+    const byPack = Map.groupBy(extents, ({ pack }) => pack);
     const found = new Map<PackExtent, PackBytes[]>();
-    for (const extent of extents) {
-      const own = byPack.get(extent.pack);
-      if (own === undefined) byPack.set(extent.pack, [extent]);
-      else own.push(extent);
-    }
     await inParallel([...byPack], limits.REQUESTS_MAX, async ([id, own]) => {
       own.sort((a, b) => a.offset - b.offset);
       const read = this.#damaged.has(id)
