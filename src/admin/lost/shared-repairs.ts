@@ -38,7 +38,7 @@ export class SharedRepairs {
     const blob = await this.pool.namespace.lostExtents.replace(row, pieces, storageClass);
     if (blob === undefined || extent.blob === GIVEN_UP) return;
     const replacement = { start: extent.blobOffset, end: extent.blobOffset + extent.bytes, blob };
-    this.#replacements.getOrInsert(extent.blob, []).push(replacement);
+    this.#replacements.set(extent.blob, [...(this.#replacements.get(extent.blob) ?? []), replacement]);
   }
 
   /** Returns false unless all bytes of the extent were put back for other files. */
