@@ -1,4 +1,4 @@
-// See entry-exports.h. src/base/native/native-entries.ts documents each function.
+// See entry-exports.h. src/base/native/native-io.ts documents each function.
 #include "exports/entry-exports.h"
 
 #include <fcntl.h>

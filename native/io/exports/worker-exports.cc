@@ -1,4 +1,4 @@
-// See worker-exports.h. src/base/native/native-workers.ts documents each function.
+// See worker-exports.h. src/base/native/native-io.ts documents each function.
 #include "exports/worker-exports.h"
 
 #include <signal.h>

@@ -48,7 +48,7 @@ export class ControlServer {
   readonly #answering = new Set<Promise<void>>();
   readonly #run: (message: unknown, origin: Origin) => unknown;
   readonly #idle = new ConditionVariable();
-  /** It is read at the start, because an upgrade replaces the file. */
+  /** The release is read at the start, because an upgrade replaces the file. */
   readonly #release: string;
 
   private constructor(path: string, release: string, run: (message: unknown, origin: Origin) => unknown) {

@@ -1,7 +1,4 @@
-/**
- * What the commands that ask all nodes share. They name each node or partition that gave no answer, and then exit with 1
- * (I8).
- */
+/** What the commands that ask all nodes share. They name each one that gave no answer, and then exit with 1 (I8). */
 import type { DaemonClient } from '../../admin/operations.js';
 import { refuse } from '../../base/errors.js';
 import { parseCount } from '../../base/values/number.js';

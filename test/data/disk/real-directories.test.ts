@@ -92,7 +92,7 @@ void t.test('opens, notices what is moved, unmounted and deleted, and finds it a
 void t.test('I9: another process that owns a disk is named; when it is killed, the disks are free', async (t) => {
   const { membership } = await newPool(t);
   const program = `
-    import { openDiskSet } from ${JSON.stringify(new URL('../../../src/data/disk/open-disk-set.js', import.meta.url).href)};
+    import { openDiskSet } from ${JSON.stringify(new URL('../../../src/data/disk/places.js', import.meta.url).href)};
     import { systemClock } from ${JSON.stringify(new URL('../../../src/base/async/clock.js', import.meta.url).href)};
     await openDiskSet({ clock: systemClock, membership: JSON.parse(process.argv[1]), log: () => {} });
     process.stdout.write('open');

@@ -1,7 +1,4 @@
-/**
- * Sets up a file server with the package of the previous release, and upgrades it while programs write through the mount
- * and over S3.
- */
+/** Upgrades the package of the previous release while programs write through the mount and over S3. */
 import { randomBytes } from 'node:crypto';
 import { copyFile, mkdir, open, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

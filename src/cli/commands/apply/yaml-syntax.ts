@@ -24,7 +24,7 @@ class Stop extends Error {}
 
 class SyntaxReader {
   readonly problems: SyntaxProblem[] = [];
-  /** They look like spaces, but YAML takes them for a part of a word. */
+  /** No-break spaces look like spaces, but YAML takes them for a part of a word. */
   readonly misplacedSpaces: SyntaxProblem[] = [];
 
   read(text: string, lines: LineCounter): Document.Parsed | undefined {

@@ -283,7 +283,7 @@ function printPlan(
   for (const voter of voters) output.line(`  ${voter}`);
   output.line('What may be lost:');
   output.line('  - all changes after that position: newer files will be missing, and deleted files will reappear;');
-  output.line('  - later purges and exclusions of snapshots, which you must repeat;');
+  output.line('  - later exclusions, and purges that the newest index backup lacks, which you must repeat;');
   output.line(
     '  - data that has been freed since then: the affected files are listed at the end, ' +
       'and reading them fails with EIO.',
