@@ -331,7 +331,8 @@ const HELP_COLUMNS = 80;
 const DESCRIPTION_COLUMNS_MIN = 20;
 
 const HELP = `
-"ostraka --help-all" lists all commands. "ostraka help COMMAND" explains one.
+"ostraka --help-all" lists all commands, and "ostraka COMMAND --help"
+explains one.
 
 "ostraka --endpoint URL COMMAND" administers another machine through its console
 address, with the token in OSTRAKA_TOKEN. A command that can do this lists the

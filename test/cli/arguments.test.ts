@@ -99,7 +99,7 @@ t.test('the daemon gets the disk, and a damaged definition is only reported', as
   t.match((await pool.status()).disks[1], { zone: 'left' });
   const list = await pool.ostraka(['list']);
   t.match(list.stdout, pool.name);
-  t.match(list.stderr, /broken.*line\s+2,\s+column\s+16/s);
+  t.match(list.stderr, /broken.*line\s+2\s+column\s+16/s);
   t.match(
     (await pool.ostraka(['systemd', 'fstab', pool.mountpoint, pool.mountpoint])).stdout,
     new RegExp(`^${pool.name} `),

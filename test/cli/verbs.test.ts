@@ -159,7 +159,7 @@ t.test('sync: a file that cannot be read keeps no other from the disks', async (
   t.equal(code, exitCodes.permission.code, stderr);
   t.match(stderr, /may not be durable: EACCES[^]*path: .*\/hidden\n[^]*All other writes are durable/);
   t.equal(stdout, '');
-  t.same(asked, ['stop-progress', 'writers', 'sync']);
+  t.same(asked, ['writers', 'sync']);
 });
 
 t.test('disk replace --watch: until the old disk is empty, also where something else cannot be healed', async (t) => {

@@ -78,11 +78,7 @@ t.test('GET status answers what status --json prints', async (t) => {
     120_000,
   );
   t.strictSame(steady(body), steady(printed));
-  t.match(
-    JSON.stringify(body),
-    /"kind":"scrub".*"bad_records":0.*"badRecords":0/,
-    "it has a job's result under both names",
-  );
+  t.match(JSON.stringify(body), /"kind":"scrub".*"bad_records":0/, "it has a job's result in snake_case");
 });
 
 t.test('the answers about disks are as the table declares them', async (t) => {

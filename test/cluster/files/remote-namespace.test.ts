@@ -230,7 +230,7 @@ void t.test('a mount of another release is told to mount again', async (t) => {
 
 void t.test('the leader closes a connection that sends no calls', async (t) => {
   const partition = await Partition.create(t);
-  for (const garbage of [Buffer.from('GET / HTTP/1.1\r\n\r\n'), Buffer.from([0, 0, 0, 2, 0, 0, 0, 1, 9, 9])]) {
+  for (const garbage of [Buffer.from('GET / HTTP/1.1\r\n\r\n'), Buffer.from('{"call":1,"bytes":2}\nno')]) {
     const socket = connect(partition.path).on('error', () => undefined);
     socket.write(garbage);
     await once(socket.resume(), 'close');

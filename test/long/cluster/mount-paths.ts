@@ -58,11 +58,11 @@ export async function testMountPaths(t: Test, node: LoopbackNode, s3: S3Client):
 
   await t.test("a path in the cluster's mount reaches its partition", async (t) => {
     t.equal(await mount(CLUSTER), CLUSTER);
-    t.match(await node.json('where', FIRST, at('film/k')), { pool: SECOND });
+    t.match(await node.json('where', CLUSTER, at('film/k')), only(1));
     t.match(await node.json('where', CLUSTER, at('twin/k')), only(0));
     t.match(await node.json('lock', CLUSTER, at('twin@bucket/k')), only(1, { path: '/twin/k' }));
     t.match(await node.json('lock', SECOND, at('shown@bucket/k')), { path: '/deep/er/k' });
-    t.match(await refusal('where', FIRST, at('film@bucket/k')), /no such file/);
+    t.match(await refusal('where', CLUSTER, at('film@bucket/k')), /no such file/);
     t.match(await refusal('where', CLUSTER, at('deep/er/k')), /no such file/);
     t.match(await refusal('where', `${CLUSTER}.0`, at('film/k')), /is in partition near\.1, not in near\.0/);
     t.match(await node.json('versions', CLUSTER, at('twin@bucket/k')), { bucket: 'twin', key: 'k' });
@@ -92,10 +92,13 @@ export async function testMountPaths(t: Test, node: LoopbackNode, s3: S3Client):
   });
 
   await t.test('backups take such paths, and nothing that must outlast the cluster lies in it', async (t) => {
-    const add = ['backup', 'add', FIRST, 'part', '--unencrypted', '--to'];
-    t.match(await refusal(...add, outside, '--exclude', at('twin@bucket/k')), /does not cover/);
+    const add = (pool: string): string[] => ['backup', 'add', pool, 'part', '--unencrypted', '--to'];
+    t.match(await refusal(...add(FIRST), outside, '--exclude', at('twin@bucket/k')), /does not cover/);
     const paths = ['--path', at('twin@bucket'), '--exclude', at('twin@bucket/k')];
-    t.match(await node.json(...add, outside, ...paths), { pool: SECOND, matches: [{ pattern: '/twin/k', count: 1 }] });
+    t.match(await node.json(...add(SECOND), outside, ...paths), {
+      pool: SECOND,
+      matches: [{ pattern: '/twin/k', count: 1 }],
+    });
     await node.ostraka(['backup', 'remove', SECOND, 'part']);
     const toMount = ['backup', 'add', SECOND, 'own', '--unencrypted', '--to', at('twin/backup')];
     t.match(await refusal(...toMount), /inside the pool's mount point/, 'although another node leads');
@@ -108,7 +111,7 @@ export async function testMountPaths(t: Test, node: LoopbackNode, s3: S3Client):
 
   await t.test('the mount of another partition needs no pool before a path', async (t) => {
     t.equal(await mount(SECOND), SECOND);
-    t.match(await node.json('where', FIRST, at('deep/er/k')), { pool: SECOND });
+    t.match(await node.json('where', at('deep/er/k')), { pool: SECOND });
     t.match(await node.json('versions', at('twin/k')), { pool: SECOND, bucket: 'twin', key: 'k' });
     t.match(await node.json('share', at('twin/k'), '--user', 'admin'), { url: /\/twin\/k\?/ });
     t.match(await node.json('quota', 'set', at('deep'), '--bytes', '1G'), { path: '/deep' });

@@ -9,7 +9,7 @@ import { LISTED_ENTRIES_MAX } from '../../../src/cluster/files/leader/reading-ca
 import { LEADER_WAIT_MS } from '../../../src/cluster/files/mount/leader-link.js';
 import { cannotRun } from '../../posix/targets.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
-import { CLUSTER, FIRST, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
+import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { s3ClientOf } from '../../support/cluster/rig/load.js';
 import { until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
@@ -98,7 +98,7 @@ void t.test('a cluster of two partitions', { skip, timeout: 1_800_000 }, async (
     t.equal(await readFile(at(SNAPSHOTS, 'early/second/object'), 'utf8'), 'written');
     await t.rejects(writeFile(at(SNAPSHOTS, 'early/second/object'), ''), { code: 'EROFS' });
     await t.rejects(stat(at(SNAPSHOTS, 'early/third')), { code: 'ENOENT' });
-    await a.ostraka(['snapshot', 'restore', FIRST, 'early', at(SNAPSHOTS, 'early/second/object')]);
+    await a.ostraka(['snapshot', 'restore', CLUSTER, 'early', at(SNAPSHOTS, 'early/second/object')]);
     t.equal(await get('second', 'object'), 'written', 'a command finds the partition of such a path');
     await a.ostraka(['snapshot', 'create', `${CLUSTER}.0`, 'alone']);
     t.same(await list(at(SNAPSHOTS, 'alone')), ['first']);
