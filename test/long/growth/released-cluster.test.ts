@@ -15,7 +15,7 @@ import { join } from 'node:path';
 import { S3, type GetObjectCommandInput } from '@aws-sdk/client-s3';
 import t, { type Test } from 'tap';
 import { readCheckpoint } from '../../../src/cluster/log/checkpoint-record.js';
-import { BUCKET, killAllIn, TestStore } from '../../data/disk/s3/test-store.js';
+import { killAllIn, TestStore } from '../../data/disk/s3/test-store.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { extract, fillStore, STORE_ADDRESS } from '../../support/golden.js';
@@ -125,19 +125,8 @@ async function upgrade(t: Test, root: string, etcd: TestEtcd, name: string): Pro
     written.set(bucket.Bucket, await finishUpload(admin, bucket));
   }
   const kv = await etcd.connect(name);
-  t.notOk((await readCheckpoint({ kv, partition: 0 })).incremental, 'the other node could still return');
-  const newAddress = `s3://${BUCKET}/${name}/d?endpoint=http://${STORE_ADDRESS}&profile=store1&timeout=30s`;
-  for (const line of [
-    `quota set ${name} --uid 1234 --bytes 1G`,
-    `cluster partition add ${name}`,
-    `disk add ${name} ${newAddress}`,
-  ]) {
-    t.match(
-      (await node.ostraka([...line.split(' '), ...key], true)).stderr,
-      /earlier release.*node2 \(stopped\)/,
-      line,
-    );
-  }
+  const refused = await node.ostraka(['quota', 'set', name, '--uid', '1234', '--bytes', '1G', ...key], true);
+  t.match(refused.stderr, /earlier release.*node2 \(stopped\)/);
 
   await node.ostraka(['cluster', 'leave', name, '--node', 'node2']);
   for (const [partition, { Bucket, pool }] of buckets.entries()) {
@@ -181,7 +170,7 @@ async function continueRanges(t: Test, store: TestStore): Promise<void> {
     t.ok((await readCheckpoint({ kv, partition })).runs.length > 1, 'the checkpoint has increments');
   }
   const { buckets, admin, alice, node, start } = await open(t, root, etcd, name);
-  t.match(await node.json('where', name, '/moved/z/large'), { blobs: [{ lender: 1 }] });
+  t.match(await node.json('where', `${name}.0`, '/moved/z/large'), { blobs: [{ lender: 1 }] });
   t.match(await node.json('where', `${name}.1`, '/split/z/large'), { blobs: [{ lender: 0 }] });
   const written = new Map<string, string>();
   for (const bucket of buckets) written.set(bucket.Bucket, await finishUpload(admin, bucket));

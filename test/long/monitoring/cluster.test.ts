@@ -107,9 +107,7 @@ t.test('one cluster to the operator', { skip: lacksEtcd(), timeout: 900_000 }, a
     const { token } = await b.json<{ token: string }>('token', 'create', CLUSTER, 'remote', '--scope', '*');
     const env = { ...environmentIn(b.mountpoint), OSTRAKA_TOKEN: token };
     const remote = async (...words: string[]): Promise<unknown> =>
-      JSON.parse(
-        (await run(process.execPath, [mainProgram, ...words, '--json', '--endpoint', url], { env })).stdout,
-      );
+      JSON.parse((await run(process.execPath, [mainProgram, ...words, '--json', '--endpoint', url], { env })).stdout);
     await remote('snapshot', 'create', CLUSTER, 'remote');
     t.match(await remote('status', CLUSTER), { partitions: [{ pool: CLUSTER }, { pool: SECOND }] });
     t.match(JSON.stringify(await remote('snapshot', 'list', CLUSTER)), /"remote".*"near\.1".*"remote"/);
@@ -139,11 +137,11 @@ t.test('one cluster to the operator', { skip: lacksEtcd(), timeout: 900_000 }, a
     t.same(await alerts('node-offline'), [`${CLUSTER} node-offline`]);
   });
 
-  await t.test("a new partition gets the cluster's schedule and receivers", async (t) => {
+  await t.test("a new partition gets the schedule of partition 0, and the cluster's receivers", async (t) => {
     await a.json('cluster', 'partition', 'add', CLUSTER);
     await a.lead(2);
     t.match(await b.json('snapshot', 'schedule', CLUSTER), {
-      partitions: [{ yearly: 1 }, { yearly: 3 }, { yearly: 3 }],
+      partitions: [{ yearly: 1 }, { yearly: 3 }, { yearly: 1 }],
     });
     await b.ostraka(['scrub', `${CLUSTER}.2`]);
     await alerted(`${CLUSTER}.2 job-finished`, 1);
