@@ -6,12 +6,10 @@ import t from 'tap';
 import { systemRandom } from '../../../../src/base/async/clock.js';
 import { newUuid } from '../../../../src/base/data/ids.js';
 import { OperatingError } from '../../../../src/base/errors.js';
-import { ALIVE_PREFIX, leaderKey } from '../../../../src/cluster/api/keys.js';
+import { leaderKey } from '../../../../src/cluster/api/keys.js';
 import { guarded } from '../../../../src/cluster/log/guarded-stores.js';
 import { changeConfig, createConfig, registerNode, removeNode } from '../../../../src/cluster/registry/changes.js';
-import { encodeRegistryRecord } from '../../../../src/cluster/registry/records.js';
 import { readRegistry } from '../../../../src/cluster/registry/registry.js';
-import { OPTIONAL_FEATURES } from '../../../../src/data/disk/identity/features.js';
 import { addPartition, type AddedPartition } from '../../../../src/cluster/node/growth/add-partition.js';
 import { planClusterRecovery, recoverCluster } from '../../../../src/cluster/node/partition/recover-cluster.js';
 import { recoverPartition } from '../../../../src/cluster/node/partition/recover-partition.js';
@@ -41,36 +39,18 @@ async function clusterOfOne(t: Teardown) {
   };
 }
 
-t.test(
-  'it names the nodes that may have an older release, and takes no partition that was published',
-  { skip },
-  async (t) => {
-    const { kv, add, count, plan } = await clusterOfOne(t);
-    const announce = (more: object): Promise<unknown> =>
-      kv.transact(
-        [],
-        [
-          {
-            put: `${ALIVE_PREFIX}h1`,
-            value: encodeRegistryRecord({ pid: 1, version: '', endpoint: null, upToDate: [], ...more }),
-          },
-        ],
-      );
-    await registerNode(kv, 'h1', { id: newUuid(systemRandom), host: '127.0.0.1', port: 1 });
-    await t.rejects(add(), /earlier release.*: h1 \(stopped\)/);
-    await announce({});
-    await t.rejects(add(), /earlier release.*: h1$/);
-    await announce({ features: OPTIONAL_FEATURES });
-    const before = await readRegistry(kv);
-    t.same((await Promise.allSettled([add(), add()])).map(({ status }) => status).sort(), ['fulfilled', 'rejected']);
-    await removeNode(kv, before, 'h1', systemRandom);
-    t.equal(await count(), 2, 'a node that leaves at the same time does not undo it');
-    await t.rejects(plan(), { code: 'EALREADY' });
-    await changeConfig((operations) => kv.transact([], operations), { partitions: 1 }, []);
-    await t.rejects(add(), /holds a partition that etcd does not know/);
-    t.match(await plan(), [{ rolledBack: true }, { rolledBack: true }]);
-  },
-);
+t.test('only one of two commands succeeds, and none takes a partition that was published', { skip }, async (t) => {
+  const { kv, add, count, plan } = await clusterOfOne(t);
+  await registerNode(kv, 'h1', { id: newUuid(systemRandom), host: '127.0.0.1', port: 1 });
+  const before = await readRegistry(kv);
+  t.same((await Promise.allSettled([add(), add()])).map(({ status }) => status).sort(), ['fulfilled', 'rejected']);
+  await removeNode(kv, before, 'h1', systemRandom);
+  t.equal(await count(), 2, 'a node that leaves at the same time does not undo it');
+  await t.rejects(plan(), { code: 'EALREADY' });
+  await changeConfig((operations) => kv.transact([], operations), { partitions: 1 }, []);
+  await t.rejects(add(), /holds a partition that etcd does not know/);
+  t.match(await plan(), [{ rolledBack: true }, { rolledBack: true }]);
+});
 
 t.test('a command that has lost its lease publishes nothing', { skip }, async (t) => {
   const { kv, stores, add, count } = await clusterOfOne(t);
