@@ -62,6 +62,8 @@ async function enableS3(t: Test, server: Server): Promise<S3> {
     region: 'us-east-1',
     forcePathStyle: true,
     defaultsMode: 'legacy',
+    // The daemon of the release does not pass its port on.
+    maxAttempts: 12,
   });
   t.teardown(() => s3.destroy());
   return s3;
@@ -76,10 +78,7 @@ async function copyNode(prefix: string): Promise<string> {
   return node;
 }
 
-const { skip, program } =
-  lacksMachine === false
-    ? await previousRelease(t)
-    : { skip: lacksMachine, program: '' };
+const { skip, program } = lacksMachine === false ? await previousRelease(t) : { skip: lacksMachine, program: '' };
 
 t.test('the package of 0.6.0 is upgraded under load', { skip }, async (t) => {
   const release = join(program, '../../../..');

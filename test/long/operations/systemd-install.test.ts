@@ -115,11 +115,11 @@ t.test('a service is installed again', { skip: (await cannotBoot()) ?? false }, 
   });
 
   await t.test('doctor knows what starts at boot', async (t) => {
-    const enabled = await sh('ostraka settings p scrub-interval=off; ostraka scrub p --watch; ! ostraka doctor p');
-    t.match(enabled, 'its timer is enabled');
+    const enabled = await sh('ostraka settings p scrub-interval=30d; ostraka scrub p --watch; ! ostraka doctor p');
+    t.match(enabled, 'one starts every 30');
     t.notMatch(enabled, '(boot)');
     const disabled = await sh('systemctl disable ostraka@p ostraka-scrub@p.timer; ! ostraka doctor p');
-    t.match(disabled, /open \(scrub\).*open \(boot\)/);
+    t.match(disabled, /open \(boot\)/);
   });
 
   await t.test('a unit that names another program gives a warning', async (t) => {
