@@ -3,7 +3,7 @@ import { readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { REPLICA_CHECK_BYTES_MAX } from '../../../src/metadata/index/sqlite/replica-worker.js';
+import { REPLICA_CHECK_BYTES_MAX } from '../../../src/metadata/index/limits.js';
 import type { PoolCheckResult } from '../../../src/pool/jobs/check-job.js';
 import type { Pool } from '../../../src/pool/pool.js';
 import type { FullScrubResult } from '../../../src/engine/durability/metadata/full-scrub.js';

@@ -21,6 +21,7 @@ import { nativeIo } from '../../../base/native/native-io.js';
 import { checkFreeSpace } from '../../../base/free-space.js';
 import { isSameLogPoint } from '../../quorum/api/log-point.js';
 import type { LogPoint } from '../../quorum/api/state-machine.js';
+import { REPLICA_CHECK_BYTES_MAX } from '../limits.js';
 import { DamagedLogError, LogEntries } from './log-entries.js';
 import { DamagedFileError, DamagedSourceError, sqliteErrno, isDamage, isRefusal } from './sqlite-error.js';
 import { namingShortage } from './sqlite-shortage.js';
@@ -59,11 +60,6 @@ const REPLICA_SHRINK_BYTES = 16 * MiB;
 const WORKING_SHRINK_BYTES = 4 * MiB;
 /** The working replica checkpoints its write-ahead log after this many SQLite commits. */
 const WORKING_CHECKPOINT_COMMITS = 8;
-/**
- * A replica up to this size is verified when it is opened, which takes 10 ms. A larger one is verified in the
- * background after the start, and when it is copied.
- */
-export const REPLICA_CHECK_BYTES_MAX = 1 * MiB;
 /**
  * A replica of an earlier version (another page size, or unable to shrink) is rewritten when it is opened, up to this
  * size.

@@ -7,7 +7,7 @@ import { must } from '../../../../src/base/assert.js';
 import { systemClock } from '../../../../src/base/async/clock.js';
 import { MiB } from '../../../../src/base/limits.js';
 import { emptyLogPoint } from '../../../../src/metadata/index/kv/log-point.js';
-import { REPLICA_CHECK_BYTES_MAX } from '../../../../src/metadata/index/sqlite/replica-worker.js';
+import { REPLICA_CHECK_BYTES_MAX } from '../../../../src/metadata/index/limits.js';
 import { SqliteReplicaStore } from '../../../../src/metadata/index/sqlite/sqlite-durable.js';
 import { SqliteFile, stageRows, INDEX_PAGE_BYTES } from '../../../../src/metadata/index/sqlite/sqlite-file.js';
 import { openWorkingReplica, type SqliteWorkingReplica } from '../../../../src/metadata/index/sqlite/sqlite-working.js';
