@@ -170,12 +170,7 @@ export class Daemon {
     };
     const status = (): Promise<StatusReport> => this.status();
     const mounted = (): Mount | undefined => this.#session.mount;
-    const schedules = createSchedules(
-      { ...environment, pool, log },
-      audit,
-      () => s3.settings,
-      front,
-    );
+    const schedules = createSchedules({ ...environment, pool, log }, audit, () => s3.settings, front);
     this.#schedules = schedules;
     const { backups } = schedules;
     const monitoring = new Monitoring({ ...serverOptions, pool, s3, backups, table, control, status, mount: mounted });

@@ -27,11 +27,8 @@ interface S3Rules {
   readonly blockPublicAccess?: boolean | undefined;
 }
 
-interface SchedulesOptions extends MigrationOptions {
-}
-
 export function createSchedules(
-  { pool, clock, random, log }: SchedulesOptions,
+  { pool, clock, random, log }: MigrationOptions,
   audit: Pick<AuditLog, 'recordLifecycle'>,
   s3Settings: () => S3Rules | undefined,
   front?: PartitionFront,

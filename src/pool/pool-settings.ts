@@ -219,10 +219,7 @@ async function readRows(index: IndexStore, log: Log): Promise<Revised> {
   for (const { key, value } of rows) {
     const name = parseSettingKey(key);
     try {
-      Object.assign(
-        settings,
-        settingKeys.find((each) => (each.row ?? each.key) === name)?.parse(decodeSetting(value)),
-      );
+      Object.assign(settings, settingKeys.find((each) => (each.row ?? each.key) === name)?.parse(decodeSetting(value)));
     } catch (thrown) {
       log('warn', `the setting ${name} in the index cannot be used`, { error: asOperatingError(thrown).message });
     }

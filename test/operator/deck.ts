@@ -48,13 +48,7 @@ export const exemptions: readonly Exemption[] = [
     reason: 'They move keys between the partitions of a cluster, and this pool has no partitions.',
   },
   {
-    operations: [
-      'snapshot-schedule-default',
-      'alert-add-all',
-      'alert-set-all',
-      'alert-remove-all',
-      'alert-test-all',
-    ],
+    operations: ['snapshot-schedule-default', 'alert-add-all', 'alert-set-all', 'alert-remove-all', 'alert-test-all'],
     reason: "They work on what the nodes of a cluster share in etcd, and a single machine's daemon refuses them.",
   },
   {

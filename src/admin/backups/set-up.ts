@@ -88,8 +88,9 @@ function keyFrom(
   return context.backups.perform(connection, async (work) => {
     const secret = text === null ? undefined : new Secret(text);
     const header = await headerAt(context, access, work);
-    if (header === undefined)
+    if (header === undefined) {
       return newRepositoryKey({ clock: work.clock, random: systemRandom }, secret ?? 'unencrypted');
+    }
     return { key: await unlockRepository(header, secret) };
   });
 }

@@ -125,7 +125,9 @@ async function findings(context: OperationContext): Promise<DoctorFinding[]> {
     status,
     now: clock.now().seconds,
     scrubs: pool.jobs.history('scrub'),
-    scrubIntervalSeconds: hasTimer ? timedScrubSeconds(pool.settingsStore.stored) : pool.settings.scrubIntervalMs / 1000,
+    scrubIntervalSeconds: hasTimer
+      ? timedScrubSeconds(pool.settingsStore.stored)
+      : pool.settings.scrubIntervalMs / 1000,
     rebuildAfterSeconds: pool.settings.rebuildAfterMs / 1000,
     rebuildObstacles: await pool.deadDisks.outlook(neighbours.sharedDisks),
     neighbours: neighbours.pools,

@@ -66,10 +66,11 @@ function parseMoment(text: string, nowMs: number, direction: 1 | -1): number | u
 /** @throws OperatingError EINVAL if the end of a protection lies in the past or more than 100 years ahead */
 function checkEnd(endMs: number, nowMs: number, text: string): void {
   const now = Temporal.Instant.fromEpochMilliseconds(Math.floor(nowMs)).toZonedDateTimeISO('UTC');
+  const latest = now.add({ years: YEARS_AHEAD_MAX });
   if (endMs <= nowMs) {
     throw new OperatingError('EINVAL', `${text} is not in the future`, { hint: `It is now ${formatMoment(nowMs)}.` });
   }
-  if (endMs > now.add({ years: YEARS_AHEAD_MAX }).epochMilliseconds) {
+  if (endMs > latest.epochMilliseconds) {
     throw new OperatingError('EINVAL', `${text} is more than ${YEARS_AHEAD_MAX} years ahead`);
   }
 }

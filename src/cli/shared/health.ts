@@ -26,7 +26,9 @@ export function printHealth(output: Output, { health, problems }: HealthSummary)
 
 /** Returns the status of a pool. It does not open a closed one. */
 export async function fetchPoolStatus({ folders, remote }: CommandContext, name: string): Promise<StatusReport> {
-  return remote === undefined ? poolStatus(folders, await readDefinition(folders, name)) : remote(name).request({ verb: 'status' });
+  return remote === undefined
+    ? poolStatus(folders, await readDefinition(folders, name))
+    : remote(name).request({ verb: 'status' });
 }
 
 /** Probes the pool's disks and returns its health. It is unknown to a token whose scope lacks `status`. */

@@ -149,16 +149,7 @@ t.test('the console of a cluster', { skip: lacksEtcd() }, async (t) => {
   });
 
   await t.test("the cluster's receivers are sealed in etcd", async (t) => {
-    await cluster.json(
-      'two',
-      'alert',
-      'add',
-      NAME,
-      '--webhook',
-      `${leader}/secret-topic`,
-      '--level',
-      'critical',
-    );
+    await cluster.json('two', 'alert', 'add', NAME, '--webhook', `${leader}/secret-topic`, '--level', 'critical');
     t.match(await cluster.json('one', 'alert', 'list', NAME), [{ id: 1, receiver: `${leader}/…` }]);
     const stored = JSON.stringify(await cluster.etcd.etcdctl(['get', '--prefix', `/ostraka/${NAME}/registry/`]));
     t.match(stored, /settings\/alerts/);

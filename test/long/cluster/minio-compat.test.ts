@@ -1,7 +1,7 @@
 /** Tests that MinIO's defaults reach every node and every partition of a split bucket. */
 import t from 'tap';
 import { bytesOf, codeOf } from '../../frontend/s3/operations/fixture.js';
-import { EncryptedCluster, NAME, FIRST, } from '../../support/cluster/encrypted-cluster.js';
+import { EncryptedCluster, NAME, FIRST } from '../../support/cluster/encrypted-cluster.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { until } from '../../support/pool.js';
 

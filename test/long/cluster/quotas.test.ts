@@ -3,7 +3,7 @@ import t from 'tap';
 import type { QuotaUsage } from '../../../src/admin/monitoring/api/quota-report.js';
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { bytesOf, codeOf } from '../../frontend/s3/operations/fixture.js';
-import { EncryptedCluster, NAME, FIRST, } from '../../support/cluster/encrypted-cluster.js';
+import { EncryptedCluster, NAME, FIRST } from '../../support/cluster/encrypted-cluster.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { until } from '../../support/pool.js';
 

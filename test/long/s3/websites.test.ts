@@ -5,7 +5,7 @@ import type { WebsiteServerReport } from '../../../src/admin/monitoring/api/serv
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { checkAccessibility, ConsoleRig, needsChromium, screenshots, visit } from '../../e2e/console/rig.js';
 import { visitSite } from '../../frontend/s3/website/visit.js';
-import { EncryptedCluster, NAME, FIRST, } from '../../support/cluster/encrypted-cluster.js';
+import { EncryptedCluster, NAME, FIRST } from '../../support/cluster/encrypted-cluster.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { S3Pool } from '../../support/s3-pool.js';
 

@@ -501,18 +501,4 @@ Example:
   ostraka cluster create big --advertise h1 --disk /mnt/{a,b,c} --hosts 3
   ostraka cluster join big --invite-file FILE --advertise h2 --disk /mnt/{a,b,c}
   ostraka cluster status big`,
-}).of([
-  create,
-  invite,
-  join,
-  status,
-  start,
-  stop,
-  address,
-  retire,
-  init,
-  move,
-  partitionCommands,
-  etcdCommands,
-  leave,
-]);
+}).of([create, invite, join, status, start, stop, address, retire, init, move, partitionCommands, etcdCommands, leave]);

@@ -121,7 +121,9 @@ async function partitionStatus({ folders, remote }: CommandContext, pool: string
   if (remote) return remote(pool).request({ verb: 'status' });
   const definition = await findDefinition(folders, pool);
   if (definition === undefined) return undefined;
-  return withDaemon(folders, definition, (client) => (client === undefined ? undefined : client.request({ verb: 'status' })));
+  return withDaemon(folders, definition, (client) =>
+    client === undefined ? undefined : client.request({ verb: 'status' }),
+  );
 }
 
 function onlineWord({ colours }: Output, online: boolean): string {

@@ -48,15 +48,20 @@ export async function awaitEmpty(
   await watchDrain(context, client, disks);
   const stores = disks.filter(({ path }) => isStoreAddress(path));
   if (stores.length === 0) return;
-  await finishInOtherPartitions(context, await client.request({ verb: 'status' }), 'drain', async (other, partition) => {
-    // A store may have another number there.
-    const status = await other.request({ verb: 'status' });
-    const all = status.disks.filter(({ role, path }) => role === 'data' && isStoreAddress(path));
-    const own = stores.flatMap(
-      (store) => all.find(({ path }) => storesOverlap(path, siblingAddress(store.path, partition))) ?? [],
-    );
-    await watchDrain(context, other, own);
-  });
+  await finishInOtherPartitions(
+    context,
+    await client.request({ verb: 'status' }),
+    'drain',
+    async (other, partition) => {
+      // A store may have another number there.
+      const status = await other.request({ verb: 'status' });
+      const all = status.disks.filter(({ role, path }) => role === 'data' && isStoreAddress(path));
+      const own = stores.flatMap(
+        (store) => all.find(({ path }) => storesOverlap(path, siblingAddress(store.path, partition))) ?? [],
+      );
+      await watchDrain(context, other, own);
+    },
+  );
 }
 
 async function watchDrain({ output }: CommandContext, client: DaemonClient, disks: readonly Named[]): Promise<void> {

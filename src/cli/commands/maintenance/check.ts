@@ -84,9 +84,7 @@ Example:
     const left = repairs ? await fetchFindings(client, 'left') : found;
     const unverified = result.metadata?.unverified ?? 0;
     const { health, problems } = await client.request({ verb: 'status' });
-    output.result(
-      { ...result, findings: found, repairs: repaired, findings_left: left, health, problems }
-    );
+    output.result({ ...result, findings: found, repairs: repaired, findings_left: left, health, problems });
     // Damaged metadata is printed with the other findings.
     if (result.metadata !== undefined) printMetadata(output, result.metadata, ['unverified']);
     if (result.total === 0 && unverified === 0 && health === 'good') {

@@ -38,13 +38,9 @@ import { replaceFile, listRequiredMounts, ownCommand, fstabEntries, readText } f
 /** The service must use the same directories as this command. */
 const FOLDER_VARIABLES = ['OSTRAKA_CONFIG_DIR', 'OSTRAKA_STATE_DIR', 'OSTRAKA_RUN_DIR'];
 
-export const systemd = noun(
-  'systemd',
-  'run a pool as a service that is mounted at boot, monitored, and scrubbed',
-  {
-    examples: ['install photos /srv/photos --enable'],
-  },
-).of([
+export const systemd = noun('systemd', 'run a pool as a service that is mounted at boot, monitored, and scrubbed', {
+  examples: ['install photos /srv/photos --enable'],
+}).of([
   command('install', "write the units for a pool and its scrub; run it again after the pool's disks change", {
     takes: {
       ...POOL,
@@ -85,9 +81,7 @@ Example:
     const service = isNodeMount ? nodeMountUnitName(pool) : unitNames(pool).service;
     const installed = await readInstalled(folder, pool, service);
     const choices =
-      installed === undefined
-        ? given
-        : await withKept(context, pool, installed, { ...given, isMounted: !serve });
+      installed === undefined ? given : await withKept(context, pool, installed, { ...given, isMounted: !serve });
     const options = await unitOptions(context, pool, mountpoint, choices);
     if (installed !== undefined) warnOfDropped(context, installed, options);
     const units = buildUnits(options).map(({ name, text }) => ({ path: join(folder, name), text }));

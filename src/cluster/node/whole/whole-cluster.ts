@@ -20,11 +20,7 @@ import { callsOver, serveCalls, type CallServer, type Calling } from '../../part
 import type { Peers } from '../../peers/peers.js';
 import { findHosts, hostNamed, presentHosts } from '../../registry/hosts.js';
 import { listPartitions, readRegistry } from '../../registry/registry.js';
-import {
-  type ClusterSettings,
-  partitionFolders,
-  serviceSocket,
-} from '../../../pool/config/cluster-settings.js';
+import { type ClusterSettings, partitionFolders, serviceSocket } from '../../../pool/config/cluster-settings.js';
 import { DELIVERY_TIMEOUT_MS } from '../../../admin/monitoring/alerts/limits.js';
 import {
   chooseReceivers,
