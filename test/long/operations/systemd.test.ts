@@ -163,7 +163,7 @@ t.test('a pool as a service', { skip }, async (t) => {
   const first = await machine.mainPid();
   t.match(await container.show(SERVICE, 'StatusText'), /Mounted at \/srv\/photos: health good, 6 of 6 disks/);
   const limits = (await container.run(['cat', `/proc/${first}/status`])).stdout;
-  t.match(limits, /^CapBnd:\t000000000[01]2806cf$/m);
+  t.match(limits, /^CapBnd:\t000000000[01]2006cf$/m);
   const namespaces = await container.run(['readlink', `/proc/${first}/ns/mnt`, '/proc/1/ns/mnt']);
   const [daemons, hosts] = namespaces.stdout.trim().split('\n');
   t.equal(daemons, hosts, 'no mount namespace of its own');
