@@ -10,8 +10,14 @@ export function withoutByteOrderMark(text: string): string {
 
 /** Decodes UTF-8, or the UTF-16 that a byte order mark announces. Returns undefined for other bytes. */
 export function decodeText(bytes: Buffer): string | undefined {
-  const text = new TextDecoder(MARKED_ENCODINGS[bytes.toString('hex', 0, 2)]).decode(bytes);
-  return /[\0\uFFFD]/.test(text) ? undefined : text;
+  const decoder = new TextDecoder(MARKED_ENCODINGS[bytes.toString('hex', 0, 2)], { fatal: true });
+  try {
+    const text = decoder.decode(bytes);
+    return text.includes('\0') ? undefined : text;
+  } catch (thrown) {
+    if ((thrown as NodeJS.ErrnoException).code !== 'ERR_ENCODING_INVALID_ENCODED_DATA') throw thrown;
+    return undefined;
+  }
 }
 
 /** Converts text for a library that reads only UTF-8, such as a PEM file for OpenSSL. Other bytes stay as they are. */

@@ -9,7 +9,7 @@ import { PoolRig } from '../pool-rig.js';
 t.test('a definition', async (t) => {
   const { folders } = await PoolRig.create(t, 1);
   const file = definitionPath(folders, 'p');
-  const text = (await readFile(file, 'utf8')).replace('"lastMountpoint": null', '"lastMountpoint": "/mnt/é😀"');
+  const text = (await readFile(file, 'utf8')).replace('"lastMountpoint": null', '"lastMountpoint": "/mnt/é😀\uFFFD"');
   const windows = text.replaceAll('\n', '\r\n');
   const marked = `\uFEFF${windows}`;
   const wide = Buffer.from(marked, 'utf16le');
