@@ -116,8 +116,11 @@ export function allSettled<T>(promises: Iterable<Promise<T>>): Promise<PromiseSe
  */
 export function asOperatingError(thrown: unknown, detail: ErrorDetail = {}): OperatingError {
   if (thrown instanceof OperatingError) return thrown;
-  // The work has failed, and so has the release of what it was using.
-  if (thrown instanceof SuppressedError) return asOperatingError(thrown.suppressed, detail);
+  if (thrown instanceof SuppressedError) {
+    // The work has failed, and so has the release of what it was using.
+    crashOnBug(thrown.error);
+    return asOperatingError(thrown.suppressed, detail);
+  }
   crashOnBug(thrown);
   const code = (thrown as { code?: unknown } | null)?.code;
   const message = thrown instanceof Error ? thrown.message : String(thrown);
