@@ -66,7 +66,7 @@ export class MessageStream {
     return this.writeLine({ call, bytes: payload.length }, payload);
   }
 
-  protected writeBytes(...pieces: Buffer[]): Promise<void> {
+  private writeBytes(...pieces: Buffer[]): Promise<void> {
     const { stream } = this;
     return new Promise((resolve) => {
       if (!stream.writable) return resolve();
@@ -77,7 +77,7 @@ export class MessageStream {
     });
   }
 
-  protected async readBytes(bytes: number): Promise<Buffer> {
+  private async readBytes(bytes: number): Promise<Buffer> {
     const pieces = await this.readPieces(bytes);
     return (pieces.length === 1 ? pieces[0] : undefined) ?? Buffer.concat(pieces);
   }
@@ -93,7 +93,7 @@ export class MessageStream {
   }
 
   /** Returns at least one byte, without consuming it. */
-  protected async peek(): Promise<Buffer> {
+  private async peek(): Promise<Buffer> {
     const { stream } = this;
     while (this.#unread.length === 0) {
       const data = stream.read() as Buffer | null;
